@@ -226,7 +226,7 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 def _check_probe_url(url: str) -> None:
     """Raise ValueError if the URL is not a valid probe URL."""
-    from console.boundary.http_request import parse_url
+    from console.util.http.http_request import parse_url
     from console.util.secrets import register_credentials
 
     simulated_urls = [SIMULATED_SCHEME + kind for kind in SimulatedKind]
@@ -382,7 +382,7 @@ def load_settings(path: Path | None = None, *, is_required: bool = False) -> Set
     Args:
         is_required: Fail if the user named the file and it is missing. Set this before changing a cluster.
     """
-    from console.boundary import caps, text_file, toml_text
+    from console.util.input import caps, text_file, toml_text
 
     path = path or get_config_path()
     try:

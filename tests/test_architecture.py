@@ -20,7 +20,7 @@ DOCUMENTS = [
 ]
 _QUOTED_FILE = re.compile(r"`([\w./-]+\.py)`")
 _FULL_PATH = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
-# A row of the package table, such as "| `console/detect/` | `fusion.py`, ... |".
+# A row of the package table, such as "| `console/reports/` | `fusion.py`, ... |".
 _PACKAGE_ROW = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
 # The layers as prose, from `platforms` to `util`. "/" separates layers; "|" and ":" separate packages within one.
 _LAYER_ORDER = re.compile(r"^`platforms` /.*?`util`$", re.MULTILINE | re.DOTALL)
@@ -34,7 +34,7 @@ def list_files(root: Path) -> set[str]:
 def list_missing(text: str, known: set[str]) -> list[str]:
     """Return the files that a text names but that do not exist.
 
-    A path suffix such as `detect/fusion.py` is enough. In the package table, a file must be in its row's package.
+    A path suffix such as `reports/fusion.py` is enough. In the package table, a file must be in its row's package.
     """
     missing = []
     for name, package in _list_named(text):
@@ -100,13 +100,13 @@ def test_documented_layers_match_the_enforced_ones() -> None:
 
 
 def test_missing_files_are_named() -> None:
-    known = {"console/detect/fusion.py", "console/log.py", "tests/test_log.py"}
-    assert list_missing("`detect/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
+    known = {"console/reports/fusion.py", "console/log.py", "tests/test_log.py"}
+    assert list_missing("`reports/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
     # A suffix must consist of whole path components, so ion.py does not match fusion.py.
-    assert list_missing("see console/detect/ledger.py, `ion.py` and `cluster/fusion.py`", known) == [
-        "ion.py", "cluster/fusion.py", "console/detect/ledger.py",
+    assert list_missing("see console/reports/ledger.py, `ion.py` and `model/fusion.py`", known) == [
+        "ion.py", "model/fusion.py", "console/reports/ledger.py",
     ]  # fmt: skip
-    assert list_missing("| `console/detect/` | `fusion.py`, `log.py` | |\n", known) == ["console/detect/log.py"]
+    assert list_missing("| `console/reports/` | `fusion.py`, `log.py` | |\n", known) == ["console/reports/log.py"]
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from console import log
-from console.observe.clock import Clock
-from console.observe.supervised_source import HealthReporter, supervise
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.supervised_source import HealthReporter, supervise
 from console.util.correlation import use_correlation_id
 
 TEST_LOGGER = logging.getLogger("console.tests")

@@ -21,19 +21,19 @@ from typing import cast
 
 import pytest
 
-from console.cluster import workload as client_log
-from console.detect import detectors
-from console.detect.detectors import DETECTORS
-from console.detect.ledger import Detector
-from console.detect.symptoms import SYMPTOMS, EvidenceStrength
-from console.diagnose.signatures import Clue, load_signatures
 from console.faults.kind import FaultKind
 from console.faults.platform import NOT_OFFERED
 from console.model.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
 from console.model.fault_catalogue import DIAGNOSIS_WORDS, SAME_AS
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultType, Symptom, Trait, list_symptoms
-from console.observe.record import FlightRecord
+from console.monitor.detect import detectors
+from console.monitor.detect.detectors import DETECTORS
+from console.monitor.detect.ledger import Detector
+from console.monitor.detect.symptoms import SYMPTOMS, EvidenceStrength
+from console.monitor.diagnose.signatures import Clue, load_signatures
+from console.monitor.observe.record import FlightRecord
+from console.monitor.state import workload as client_log
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
@@ -43,7 +43,7 @@ from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 ROOT = Path(__file__).parent.parent
 RECORDING_FORMAT_PAGE = ROOT / "docs/reference/recording-format.md"
 VOCABULARY = "console/model/vocabulary.py"
-SYMPTOM_TABLE = "console/detect/symptoms.py"
+SYMPTOM_TABLE = "console/monitor/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
 DIAGNOSIS_ONLY_TYPES = {
     FaultType.PLANNED,
@@ -54,7 +54,7 @@ DIAGNOSIS_ONLY_TYPES = {
     FaultType.CRASH,
 }
 UNWEIGHED_CLUES = {
-    *list_symptoms(Trait.SQL),  # read by `diagnose/sql`
+    *list_symptoms(Trait.SQL),  # read by `monitor/diagnose/sql`
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
     Symptom.CLIENT_SLOW,  # every fault may slow the clients
@@ -107,7 +107,7 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     word = find_answer_word(kind)
 
     assert word in load_signatures(), (
-        f"no diagnosis can name {kind}: give it a signature in a file of console/diagnose/signatures, or say in "
+        f"no diagnosis can name {kind}: give it a signature in console/monitor/diagnose/signatures, or say in "
         "`same_as` of its row in console/model/fault_catalogue which word answers for it, and why"
     )
     assert word in DIAGNOSIS_WORDS
@@ -211,13 +211,13 @@ def list_detectors() -> list[type[Detector]]:
 @pytest.mark.parametrize("detector", list_detectors(), ids=lambda c: c.__name__)
 def test_every_detector_is_registered(detector: type[Detector]) -> None:
     assert detector in DETECTORS, (
-        f"{detector.__name__}: add a line to DETECTORS in console/detect/detectors/__init__.py"
+        f"{detector.__name__}: add a line to DETECTORS in console/monitor/detect/detectors/__init__.py"
     )
 
 
 @pytest.mark.parametrize("symptom", Symptom)
 def test_every_symptom_has_detector_and_table_row(symptom: Symptom) -> None:
-    assert any(symptom in d.raises for d in DETECTORS), f"{symptom}: no detector of console/detect raises it"
+    assert any(symptom in d.raises for d in DETECTORS), f"{symptom}: no detector of console/monitor/detect raises it"
     assert symptom in SYMPTOMS, f"{symptom}: add its row to SYMPTOMS in {SYMPTOM_TABLE}"
 
 
@@ -225,7 +225,7 @@ def test_every_symptom_has_detector_and_table_row(symptom: Symptom) -> None:
 def test_every_client_error_kind_has_pattern_and_template(complaint: ClientErrorKind) -> None:
     # PD errors have their own regular expression instead of a table entry.
     read = {kind for _, kind in client_log._ERROR_KIND_BY_TEXT} | {ClientErrorKind.PD_ERROR}
-    assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/cluster/workload.py"
+    assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/monitor/state/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].template, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 
 
@@ -238,13 +238,13 @@ def test_every_clue_is_weighted_or_exempt(clue: Clue | Symptom) -> None:
     is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
     is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].strength is EvidenceStrength.FACT
     assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
-        f"{clue}: weigh it in a file of console/diagnose/signatures, or say in UNWEIGHED_CLUES of this file what it is "
+        f"{clue}: weigh it in console/monitor/diagnose/signatures, or say in UNWEIGHED_CLUES of this file what it is "
         "there for; not both"
     )
 
 
 def test_every_signature_is_unique_and_loaded() -> None:
-    files = (ROOT / "console/diagnose/signatures").glob("*.toml")
+    files = (ROOT / "console/monitor/diagnose/signatures").glob("*.toml")
     written = [name for file in files for name in tomllib.loads(file.read_text(encoding="utf-8"))]
     assert len(set(written)) == len(written), "each fault type must have only one signature"
     assert set(written) - {"groups", "outranks"} == set(load_signatures())  # Those two tables are not signatures.

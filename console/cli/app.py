@@ -10,7 +10,6 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.application.interface import asks_for_sql
 from console.faults.api_version import requests_api_v2
 from console.faults.guard import describe_disarmed
 from console.faults.scratch.lifecycle import ScratchRequest
@@ -22,10 +21,11 @@ from console.reports.results import Results
 from console.session.options import Options
 from console.storage import Database, StorageError
 from console.storage.runs import find_run
-from console.trials.app.faults import API_V2_REFUSAL, APPLICATION_FAULTS, ApplicationFault
-from console.trials.app.report import ApplicationResult, to_data
-from console.trials.app.result import FaultTrial
+from console.suites.app.faults import API_V2_REFUSAL, APPLICATION_FAULTS, ApplicationFault
+from console.suites.app.report import ApplicationResult, to_data
+from console.suites.app.result import FaultTrial
 from console.util.structs import replace
+from console.workloads.app.interface import asks_for_sql
 
 from .application_options import (
     ApplicationArgs,
@@ -212,10 +212,10 @@ async def _run_test(
     """
     from console.experiments.runs.rerun_command import list_cluster_options
     from console.session.application_controller import NotReadyError
-    from console.trials.app.document import add_result
-    from console.trials.app.series import ApplicationTest, refuse_api_v2
-    from console.trials.checklist import create_checklist
-    from console.trials.runner import TrialError
+    from console.suites.app.document import add_result
+    from console.suites.app.series import ApplicationTest, refuse_api_v2
+    from console.suites.checklist import create_checklist
+    from console.suites.runner import TrialError
 
     from .live_checklist import LiveChecklist, store_checklist
 

@@ -172,8 +172,8 @@ def _select_simulator(options: Options, application: ApplicationSettings) -> Opt
     if _selects_real_cluster(options):
         remedy = "for other clusters, specify your app with --url or --check"
         raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
-    from console.application.interface import asks_for_sql
     from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES
+    from console.workloads.app.interface import asks_for_sql
 
     if asks_for_sql(application) and not options.tidb and not options.address:
         options = replace(options, tidb=SIMULATED_SQL_SERVERS, zones=options.zones or SIMULATED_SQL_ZONES)
@@ -222,8 +222,8 @@ def _find_launch_mistake(application: ApplicationSettings) -> str:
     """
     if not _has_probe(application):
         return ""
-    from console.application.command_line import find_command_mistake
-    from console.application.http_probe import HttpProbe
+    from console.workloads.app.command_line import find_command_mistake
+    from console.workloads.app.http_probe import HttpProbe
 
     if mistake := find_command_mistake(check=application.check, verify=application.verify):
         return mistake

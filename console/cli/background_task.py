@@ -1,4 +1,4 @@
-"""The child process of a task that the dashboard runs in the background. `trials/background.py` has the protocol."""
+"""The child process of a task that the dashboard runs in the background. `suites/background.py` has the protocol."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import threading
 
 import msgspec
 
-from console.trials.background import DASHBOARD_LINK, DashboardLink, encode_line
+from console.suites.background import DASHBOARD_LINK, DashboardLink, encode_line
 from console.util.installation import remember_source
 
 from .main import run

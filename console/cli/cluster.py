@@ -15,21 +15,21 @@ import click
 from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
-from console.load_tools.load_command import LoadCommand
 from console.model.exit_codes import ExitCode
 from console.model.scratch import SETTING_FORM
 from console.model.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
-from console.trials.background import DASHBOARD_LINK
-from console.trials.checklist import create_checklist
-from console.trials.cluster.junit import build_cluster_suite
-from console.trials.cluster.lifecycle import ClusterTest, finish_test, prepare_test
-from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
-from console.trials.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
-from console.trials.runner import TrialError
+from console.suites.background import DASHBOARD_LINK
+from console.suites.checklist import create_checklist
+from console.suites.cluster.junit import build_cluster_suite
+from console.suites.cluster.lifecycle import ClusterTest, finish_test, prepare_test
+from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
+from console.suites.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
+from console.suites.runner import TrialError
 from console.util.structs import replace
 from console.util.virtual_time import stop_virtual_time
+from console.workloads.tools.load_command import LoadCommand
 
 from .cluster_result import format_plan, plan_to_data, to_data
 from .common import (

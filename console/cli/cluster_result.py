@@ -10,9 +10,9 @@ from typing import Any
 from msgspec import to_builtins
 
 from console.session.options import Options
-from console.trials.cluster.plan import PlannedScenario
-from console.trials.cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
-from console.trials.cluster.results import (
+from console.suites.cluster.plan import PlannedScenario
+from console.suites.cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
+from console.suites.cluster.results import (
     ClusterReport,
     ScenarioMeasurement,
     ScenarioResult,

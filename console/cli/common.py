@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from console.boundary.thread_pool import install_thread_pool
 from console.model.exit_codes import ExitCode
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
@@ -24,6 +23,7 @@ from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, ha
 from console.util.own_process import calculate_beat_delay, list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
+from console.util.thread_pool import install_thread_pool
 from console.util.virtual_time import run_in_virtual_time
 
 from .argument_aliases import RenamedOption

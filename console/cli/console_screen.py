@@ -82,12 +82,12 @@ def show_console(
     If the operator chooses a drill, `open_drill` is called with its name after the console closes.
     """
     with pause_garbage_collection():
-        from console.boundary.login_prompts import show_prompts_by
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_options import DisplayOptions, HostServices
         from console.ui.app_runner import run_app
         from console.ui.terminal.plain_characters import needs_ascii
+        from console.util.login_prompts import show_prompts_by
 
     check_screen_settings(settings.screen)
     display = DisplayOptions(
@@ -145,7 +145,7 @@ def _spawn_revert() -> None:
 
 def read_theme() -> str | None:
     """Return the saved theme name, or None."""
-    from console.boundary import caps, text_file
+    from console.util.input import caps, text_file
 
     try:
         return text_file.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None

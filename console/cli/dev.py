@@ -6,9 +6,9 @@ from pkgutil import resolve_name
 
 import click
 
-from console.diagnose.signatures import Signature, load_signatures
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
+from console.monitor.diagnose.signatures import Signature, load_signatures
 
 from .common import CommandError, emit_json, print_table
 from .evaluate import evaluate

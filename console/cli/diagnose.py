@@ -32,7 +32,7 @@ from .observation import check_answered, wait_for_sql_verdict, wait_until_evalua
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
-    from console.diagnose.pipeline import DiagnosedIncident
+    from console.monitor.diagnose.pipeline import DiagnosedIncident
     from console.session.live import Session
     from console.session.options import Options
 

@@ -9,11 +9,11 @@ import sys
 
 import click
 
-from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 from console.faults.platform import DoctorCheck, find_platform
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
+from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.database import open_database

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 import click
 from msgspec import to_builtins
 
-from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import LAB
-from console.observe.record import RecordError, read_record
-from console.observe.record_truth import list_injections
+from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
+from console.monitor.observe.record import RecordError, read_record
+from console.monitor.observe.record_truth import list_injections
 from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import Scenario, load_scenarios

@@ -7,8 +7,6 @@ from pathlib import Path
 import click
 import yaml
 
-from console.boundary import caps, text_file
-from console.boundary.text_file import has_file
 from console.experiments.brief import KnownState, UnknownRunError, build_brief, load_known_state
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document
@@ -16,6 +14,8 @@ from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.storage.database import DATABASE_FILE
+from console.util.input import caps, text_file
+from console.util.input.text_file import has_file
 
 from .common import CommandError, query_database, run_async
 from .experiment_files import load_experiment, read_or_fail

@@ -10,7 +10,6 @@ from typing import Any, NoReturn
 
 import click
 
-from console.boundary.text_file import has_file
 from console.experiments import library
 from console.experiments.chaoslib_runner import list_complaints
 from console.experiments.file_format import add_approval
@@ -20,6 +19,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime
 from console.storage import StorageError, audit
 from console.storage.audit import read_login
+from console.util.input.text_file import has_file
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 

@@ -10,10 +10,10 @@ from typing import Any
 import click
 from msgspec import Struct
 
-from console.boundary import caps, json_text, text_file, yaml_text
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, is_secret
 from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES
+from console.util.input import caps, json_text, text_file, yaml_text
 
 from .common import CommandError, Seconds
 from .option_groups import Callback, add_options, group_options

@@ -7,16 +7,16 @@ from typing import Any
 
 import click
 
-from console.boundary.caps import HISTORY_EVENT
-from console.boundary.json_text import decode_json
-from console.consistency.history import History
-from console.consistency.history_text import HistoryError, find_history_file
-from console.consistency.violation import describe_act
-from console.consistency.workloads import WORKLOADS
 from console.model.consistency import Model, Operation, format_operation_counts
 from console.model.exit_codes import ExitCode
+from console.util.input.caps import HISTORY_EVENT
+from console.util.input.json_text import decode_json
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
+from console.workloads.consistency.history import History
+from console.workloads.consistency.history_text import HistoryError, find_history_file
+from console.workloads.consistency.violation import describe_act
+from console.workloads.consistency.workloads import WORKLOADS
 
 from .common import CommandError, emit_json, print_table
 from .help_text import CommandGroup

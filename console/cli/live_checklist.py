@@ -21,9 +21,9 @@ from console.model.checklist import Checklist, ChecklistRow
 from console.model.run_values import RunEvent
 from console.model.view import View
 from console.storage.checklists import save_checklist
-from console.trials.background import DASHBOARD_LINK, DashboardLink, show_on_dashboard
-from console.trials.checklist import apply_event
-from console.trials.progress import WARNING_STEP, ProgressEvent
+from console.suites.background import DASHBOARD_LINK, DashboardLink, show_on_dashboard
+from console.suites.checklist import apply_event
+from console.suites.progress import WARNING_STEP, ProgressEvent
 from console.ui.result_table import draw_rows
 from console.ui.result_text import MAX_COLUMNS, TERMINAL_STYLES, convert_lines
 from console.ui.terminal.plain_characters import can_draw, make_plain

@@ -26,7 +26,7 @@ def add_load_command(options: Options, text: str | None) -> Options:
     """Return the session options with the user's load tool, if one was given. Raises CommandError."""
     if text is None:
         return options
-    from console.load_tools.load_command import LoadCommand
+    from console.workloads.tools.load_command import LoadCommand
 
     try:
         LoadCommand(text)

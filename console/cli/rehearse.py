@@ -37,8 +37,8 @@ from .run_harness import require_harness
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
-    from console.trials.progress import ProgressEvent
-    from console.trials.rehearsal import RehearsedStep
+    from console.suites.progress import ProgressEvent
+    from console.suites.rehearsal import RehearsedStep
 
 
 @click.command(cls=ClusterCommand)
@@ -82,7 +82,7 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 
 
 async def _rehearse_and_print(options: Options, experiment: Experiment, hold: float, dry: bool, as_json: bool) -> int:
-    from console.trials.rehearsal import Rehearsal
+    from console.suites.rehearsal import Rehearsal
 
     def print_step(event: ProgressEvent) -> None:
         if event.step and not as_json:
@@ -106,7 +106,7 @@ async def _rehearse_and_print(options: Options, experiment: Experiment, hold: fl
 
 def _print_steps(steps: list[RehearsedStep], *, as_json: bool) -> ExitCode:
     """Print the steps, and return their exit code."""
-    from console.trials.rehearsal import choose_exit_code
+    from console.suites.rehearsal import choose_exit_code
 
     code = choose_exit_code(steps)
     if code is ExitCode.ROLLBACK:

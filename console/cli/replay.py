@@ -31,7 +31,7 @@ from .option_types import FREE_TEXT, UserPath
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
-    from console.observe.record import FlightRecord
+    from console.monitor.observe.record import FlightRecord
 
 
 @click.command()
@@ -112,7 +112,7 @@ def replay(
 
 
 def _read_record(file: Path) -> FlightRecord:
-    from console.observe.record import RecordError, read_record
+    from console.monitor.observe.record import RecordError, read_record
 
     try:
         return read_record(file)
@@ -149,7 +149,7 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 @click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one.")
 def record(as_json: bool, seconds: float | None, project: str | None, sim: bool | None) -> int:
     """List recordings. With --for, create one headlessly."""
-    from console.observe.record import list_records
+    from console.monitor.observe.record import list_records
 
     if seconds is not None:
         options = build_options(ClusterArgs(project=project, sim=sim), read_only=True)

@@ -12,9 +12,6 @@ from typing import Any
 import click
 from msgspec import Struct
 
-from console.boundary import caps
-from console.boundary.text_file import read_file
-from console.boundary.toml_text import decode_toml
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import ScratchRecord, check_records, find_running_record, read_record
@@ -36,6 +33,9 @@ from console.storage import StorageError
 from console.tikv.address import split_address
 from console.util.data_folder import keep_owner
 from console.util.formatting import pluralize
+from console.util.input import caps
+from console.util.input.text_file import read_file
+from console.util.input.toml_text import decode_toml
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

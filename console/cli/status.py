@@ -11,7 +11,6 @@ import click
 from msgspec import to_builtins
 
 from console.experiments.criteria import take_sample
-from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
@@ -34,7 +33,8 @@ from console.model.incident import Incident
 from console.model.listed_rows import ServiceState
 from console.model.observation import Reach
 from console.model.view import View
-from console.observe.supervised_source import HealthReporter
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from console.trials.shell_options import ShellOptions
+from console.suites.shell_options import ShellOptions
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.structs import replace
 
@@ -29,8 +29,8 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
     """Enable tasks in a session. The tests are imported on first use, to keep startup fast."""
 
     async def load_launcher() -> Launcher:
-        await asyncio.to_thread(importlib.import_module, "console.trials.launcher")
-        from console.trials.launcher import TaskLauncher
+        await asyncio.to_thread(importlib.import_module, "console.suites.launcher")
+        from console.suites.launcher import TaskLauncher
 
         return TaskLauncher(session, home, build_shell_options(args, session))
 

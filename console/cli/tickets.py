@@ -9,8 +9,6 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.boundary.secret_reference import MissingSecretError
-from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.ticket import Ticket, TicketAct, TicketEntry
@@ -21,6 +19,8 @@ from console.storage.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 from console.util.formatting import format_utc_minute, format_utc_second, pluralize
+from console.util.http.web_api import ApiError
+from console.util.input.secret_reference import MissingSecretError
 from console.util.own_process import describe_operator
 
 from .argument_aliases import RenamedOption

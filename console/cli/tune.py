@@ -24,8 +24,8 @@ from console.reports.results import Results
 from console.reports.run_comparison import MIN_RUNS
 from console.session.options import Options
 from console.storage import StorageError
-from console.trials.tuning.document import add_comparison
-from console.trials.tuning.verdict import MAX_UNCLEAR_RUNS
+from console.suites.tuning.document import add_comparison
+from console.suites.tuning.verdict import MAX_UNCLEAR_RUNS
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -85,9 +85,9 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
 
 
 def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
-    from console.trials.checklist import create_checklist
-    from console.trials.runner import TrialError
-    from console.trials.tuning.tuner import LabOpener, Tuner
+    from console.suites.checklist import create_checklist
+    from console.suites.runner import TrialError
+    from console.suites.tuning.tuner import LabOpener, Tuner
 
     from .live_checklist import LiveChecklist, store_checklist
 

@@ -7,10 +7,10 @@ from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.fault_record import FaultRecord
 from console.model.vocabulary import FaultType
-from console.trials.app.advice import list_advice
-from console.trials.app.faults import ApplicationFault
-from console.trials.app.recovery import evaluate_trial
-from console.trials.app.result import FaultTrial
+from console.suites.app.advice import list_advice
+from console.suites.app.faults import ApplicationFault
+from console.suites.app.recovery import evaluate_trial
+from console.suites.app.result import FaultTrial
 
 
 def evaluate_application(cluster: Cluster, impact: ClientImpact, record: FaultRecord) -> FaultTrial | None:

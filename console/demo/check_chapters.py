@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from console.faults.write_consent import suggest_config_remedy
-from console.impact.reference_rates import is_check_in_baseline
-from console.impact.thresholds import RELEARN_S
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.session_api import RefusedError
+from console.monitor.impact.reference_rates import is_check_in_baseline
+from console.monitor.impact.thresholds import RELEARN_S
 
 from .script import ScriptChapter
 from .stage import DemoStage

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from console.demo.tape.recording import ProgressListener, TapeFormat
     from console.model.session_api import SessionApi
     from console.model.view import Chapter, View
-    from console.observe.record import FlightRecord
+    from console.monitor.observe.record import FlightRecord
     from console.session.options import Options
     from console.settings import ApplicationSettings
 
@@ -251,7 +251,7 @@ def _has_real_application(options: Options) -> bool:
 
 def _enable_model_diagnosis(options: Options) -> None:
     """Show Claude's diagnosis if there is an API key. A local model is not used because it could take minutes."""
-    from console.diagnose.llm.model_client import build_model_settings
+    from console.monitor.diagnose.llm.model_client import build_model_settings
 
     model = build_model_settings(options.settings.diagnose)
     if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":

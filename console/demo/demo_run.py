@@ -37,8 +37,8 @@ from console.model.run_values import RunEvent
 from console.model.view import Mode, View
 from console.session.live import Session
 from console.storage import Database, runs
-from console.trials.app.advice import build_advice, list_advice
-from console.trials.app.result import FaultTrial
+from console.suites.app.advice import build_advice, list_advice
+from console.suites.app.result import FaultTrial
 from console.util.formatting import compact_units
 
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.impact.cluster_status import evaluate_shown_regions
 from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
+from console.monitor.impact.cluster_status import evaluate_shown_regions
 from console.util.formatting import pluralize
 
 if TYPE_CHECKING:

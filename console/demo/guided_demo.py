@@ -7,16 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from console.cluster.builtin_load import has_client, is_serving_load
 from console.faults.write_consent import suggest_config_remedy
-from console.impact.cluster_status import build_cluster_status
-from console.impact.fault_outcome import build_outcome
-from console.impact.lag import (
-    describe_lag,
-    find_cluster_return,
-    is_serving,
-    list_cluster_outages,
-)
 from console.model.application import Period
 from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
@@ -26,10 +17,19 @@ from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, count_well
 from console.model.health.component_health import evaluate_components
 from console.model.session_events import Noted
-from console.observe.supervised_source import run_concurrently
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.impact.fault_outcome import build_outcome
+from console.monitor.impact.lag import (
+    describe_lag,
+    find_cluster_return,
+    is_serving,
+    list_cluster_outages,
+)
+from console.monitor.observe.supervised_source import run_concurrently
+from console.monitor.state.builtin_load import has_client, is_serving_load
 from console.session.application_controller import NotReadyError
 from console.session.load_tool_controller import LoadToolError
-from console.trials.app.result import FaultTrial
+from console.suites.app.result import FaultTrial
 
 from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, json_text, text_file
 from console.model.view import Chapter
+from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 
 NOTES_FILE_NAME = "demo-notes.json"

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from console.boundary import caps, text_file, toml_text
 from console.faults import guard
 from console.model.application import SimulatedKind
 from console.model.fault_catalogue import FAULTS
@@ -19,6 +18,7 @@ from console.model.view import ChapterFocus
 from console.session import game_master
 from console.settings import MAX_LIMIT
 from console.util.formatting import describe_not_found
+from console.util.input import caps, text_file, toml_text
 from console.util.safe_output import clean_structure
 from console.util.structs import replace
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 
 if TYPE_CHECKING:
     from console.session.live import Session

@@ -6,7 +6,6 @@ import time
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
 from console.model.run_behaviour import format_number
 from console.model.run_values import MeasureKey
@@ -15,6 +14,7 @@ from console.storage import Database, runs, tickets, watch_news
 from console.storage.runs import StoredRun
 from console.util.finite_number import read_finite
 from console.util.formatting import format_utc, pluralize
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line, strip_unprintable
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # Shown if the experiment defines no abort conditions.

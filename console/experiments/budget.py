@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
-from console.impact.reference_rates import measure_run_baseline
 from console.model.campaign import Budget, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample
+from console.monitor.impact.reference_rates import measure_run_baseline
 
 from .run_state import RunState
 

@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, text_file
 from console.model.campaign import STOP_ON, Axes, Budget, Campaign, CampaignItem, Slo, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
 from console.model.fault_catalogue import FAULTS
 from console.util.formatting import find_nearest
+from console.util.input import caps, text_file
 
 from . import library
 from .file_format import EXTENSION_NAME

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 FieldProblem = tuple[str, str]  # (field path such as `method/0/provider`, message)

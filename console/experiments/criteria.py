@@ -10,7 +10,6 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from console.impact.thresholds import MIN_MISSED_S
 from console.model.application import Verification
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings
@@ -20,6 +19,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Incident
 from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_reported_coverage
 from console.model.oracles import Oracle
+from console.monitor.impact.thresholds import MIN_MISSED_S
 
 from .criterion_metrics import (
     CRITERION_METRICS,

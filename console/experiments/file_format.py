@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from console.boundary.shapes import read_mapping
 from console.model.experiment import (
     CONTEXT_LABELS,
     EXPERIMENT_TYPES,
 )
 from console.model.scratch import ScratchSpec
+from console.util.input.shapes import read_mapping
 from console.util.structs import replace
 
 from .parser import ExperimentDocument

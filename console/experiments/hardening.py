@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.impact.thresholds import MAX_TRICKLE_S
 from console.model.application import Verification
 from console.model.election_advice import (
     ElectionSettings,
@@ -16,6 +15,7 @@ from console.model.election_advice import (
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
 from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.model.impact_summary import ImpactSummary
+from console.monitor.impact.thresholds import MAX_TRICKLE_S
 
 from .outage import find_outage
 from .run_state import RunState

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from console.impact.impact_text import describe_impact, format_length
-from console.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.run_behaviour import format_number
+from console.monitor.impact.impact_text import describe_impact, format_length
+from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 
 
 def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:

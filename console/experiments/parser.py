@@ -12,10 +12,10 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from console.boundary import caps, json_text, text_file, yaml_text
-from console.boundary.shapes import read_list, read_mapping
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
+from console.util.input import caps, json_text, text_file, yaml_text
+from console.util.input.shapes import read_list, read_mapping
 
 CHAOS_MESH = "Chaos Mesh"
 LITMUS_CHAOS = "LitmusChaos"

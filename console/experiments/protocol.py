@@ -9,9 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from console.impact.attribution import summarize_span
-from console.impact.lag import measure_lag
-from console.impact.reference_rates import measure_run_baseline
 from console.model import abort_conditions
 from console.model.application import Period
 from console.model.cluster import Cluster
@@ -22,7 +19,10 @@ from console.model.fault import Refusal
 from console.model.incident import Incident
 from console.model.oracles import Oracle
 from console.model.run_values import RunEvent
-from console.observe.supervised_source import run_concurrently
+from console.monitor.impact.attribution import summarize_span
+from console.monitor.impact.lag import measure_lag
+from console.monitor.impact.reference_rates import measure_run_baseline
+from console.monitor.observe.supervised_source import run_concurrently
 from console.util.formatting import pluralize
 
 from . import criteria

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from console.impact.recovery import measure_service
-from console.impact.reference_rates import measure_run_baseline
-from console.impact.thresholds import UNEXPLAINED_SHARE
 from console.model.application import Period
 from console.model.run_values import RunEvent
+from console.monitor.impact.recovery import measure_service
+from console.monitor.impact.reference_rates import measure_run_baseline
+from console.monitor.impact.thresholds import UNEXPLAINED_SHARE
 
 from .criteria import list_deviations
 from .file_phases import FileHypothesis, MarkListener

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
-from console.impact.reference_rates import find_target_rate
-from console.impact.thresholds import MAX_RATE_RATIO, MIN_BASELINE_SAMPLES
 from console.model.cluster import Cluster, Workload
 from console.model.experiment import Sample
 from console.model.health.cluster_level import (
@@ -17,6 +15,8 @@ from console.model.health.cluster_level import (
     is_console_starved,
     is_unobservable,
 )
+from console.monitor.impact.reference_rates import find_target_rate
+from console.monitor.impact.thresholds import MAX_RATE_RATIO, MIN_BASELINE_SAMPLES
 
 
 def describe_drift(samples: Sequence[Sample]) -> str | None:

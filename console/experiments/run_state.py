@@ -8,7 +8,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
-from console.detect.crashes import ExpectedExit, list_expected_exits
 from console.model.application import DataStatus, Verification
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
@@ -32,6 +31,7 @@ from console.model.incident import Incident
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.model.scratch import ServerSetting
+from console.monitor.detect.crashes import ExpectedExit, list_expected_exits
 from console.util.structs import replace
 
 from .effect_watch import EffectWatch

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.experiment import (
     MAX_DURATION_S,
     Step,
 )
 from console.model.fault_catalogue import FAULTS
+from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_quantity
 from console.util.structs import replace
 

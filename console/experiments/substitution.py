@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
-from console.boundary.shapes import read_mapping
+from console.util.input.shapes import read_mapping
 
 from .chaoslib_secrets import is_secret
 

@@ -8,8 +8,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.boundary import text_file
-from console.boundary.shapes import read_list
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
@@ -26,6 +24,8 @@ from console.model.experiment_titles import resolve_title
 from console.model.fault_catalogue import FAULTS
 from console.model.scratch import ScratchSpec, ScratchSpecError, ServerSetting, parse_lab_block, parse_online_settings
 from console.util.formatting import find_nearest
+from console.util.input import text_file
+from console.util.input.shapes import read_list
 
 from . import criteria
 from .criterion_metrics import CHECK_METRICS

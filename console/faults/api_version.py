@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 
-from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.util.input.shapes import read_mapping
 
 from .lab import Lab, select_active
 from .store_status import read_config

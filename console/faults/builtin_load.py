@@ -14,7 +14,7 @@ from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 
 from .kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneError, Undo, find_lost_effect

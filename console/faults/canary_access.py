@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses

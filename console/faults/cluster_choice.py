@@ -9,15 +9,15 @@ from functools import partial
 
 from msgspec import Struct
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
 from console.tikv.pd_responses import build_sql_servers_query, read_sql_addresses
 from console.util.formatting import join_words
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .lab import Lab, select_active

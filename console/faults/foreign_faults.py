@@ -14,7 +14,7 @@ from console.model.component import SERVER_ROLES, VOTING_ROLES
 from console.model.fault import HIDDEN_NAME, HIDDEN_TITLE, Fault, Injection
 from console.model.lab_check import ForeignFault, LabCheck
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.journal import Journal
 from console.tikv.pd_client import PdClient

@@ -23,7 +23,7 @@ from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
 from console.model.lab_check import ForeignFault
 from console.model.placement import Placement, RegionPeers
 from console.model.refusal_code import RefusalCode
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.util.formatting import pluralize
 from console.util.structs import replace
 

@@ -15,7 +15,7 @@ from console.model.health.component_health import list_unconfirmed
 from console.model.locations import apply_hierarchy
 from console.model.placement import RegionPeers
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import HOTTEST_STORE
 from console.util.structs import replace
 

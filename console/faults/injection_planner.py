@@ -33,7 +33,7 @@ from console.model.measures import describe_load
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import request_cluster_id

@@ -17,7 +17,7 @@ from console.model.fault import Availability, Fault, Injection
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 

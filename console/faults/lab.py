@@ -18,8 +18,8 @@ from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, PROXY_FORBIDS
 from console.model.platform import PlatformError, load_traits
 from console.model.retry import RETRY_TIMEOUT_S, Backoff
-from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
-from console.observe.instance_source import SourceSink, poll_instances
+from console.monitor.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
+from console.monitor.observe.instance_source import SourceSink, poll_instances
 from console.settings import Settings
 from console.tikv.address import PD_PORT
 from console.tikv.pd_client import PdClient

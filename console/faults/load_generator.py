@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.impact.reference_rates import choose_recovery_rate
 from console.model.component import Role
 from console.model.fault import Injection
-from console.observe.instance_facts import ALLOW_LABEL
+from console.monitor.impact.reference_rates import choose_recovery_rate
+from console.monitor.observe.instance_facts import ALLOW_LABEL
 from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 
 from .lab import Lab, select_active

@@ -13,7 +13,7 @@ from typing import Final
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.formatting import pluralize
 

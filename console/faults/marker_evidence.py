@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from .apply import MAX_PENDING_CALL_S
 from .lab import Lab

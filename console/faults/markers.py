@@ -14,10 +14,10 @@ from typing import Annotated, Any
 
 import msgspec
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdClient
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
 
 from .lab import Lab

@@ -10,8 +10,8 @@ from console.model.cluster import PATH_KIND, Cluster
 from console.model.component import SERVER_ROLES
 from console.model.incident import Finding
 from console.model.observation import Observation
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import SourceSink
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import SourceSink
 
 from .guard import describe_forbidden
 

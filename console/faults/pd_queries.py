@@ -7,13 +7,12 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.placement import PlacedStore, Placement, RegionPeers, RuleRange
 from console.model.platform import PlatformError
 from console.model.store_return import SERVING_STATES
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at, replace_shared_names
 from console.tikv.pd_client import PdClient
 from console.tikv.pd_responses import (
@@ -26,6 +25,7 @@ from console.tikv.pd_responses import (
     reduce_stores,
 )
 from console.tikv.placement_rules import list_layouts, parse_location_labels, parse_ranges, parse_replication_config
+from console.util.input.shapes import read_mapping
 from console.util.structs import replace
 
 from .region_peers import read_region_peers
@@ -250,7 +250,7 @@ def _find_member_component(name: str, client_url: str, members: Sequence[Instanc
 
 
 def map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:
-    """Return a unique name for each store ID. Shared component names are resolved as in `cluster/pd_stores.py`."""
+    """Return a unique name for each store ID. Shared names are resolved as in `monitor/state/pd_stores.py`."""
     names = replace_shared_names([row["component"] for row in rows], [str(row["addr"]) for row in rows])
     names = replace_shared_names(names, [f"store-{row['id']}" for row in rows])
     return {row["id"]: name for row, name in zip(rows, names, strict=True)}

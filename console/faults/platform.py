@@ -24,7 +24,7 @@ from console.model.platform import (
     list_platform_names,
     load_traits,
 )
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.util.installation import preload_modules
 from console.util.safe_output import clean_line
@@ -38,7 +38,7 @@ NOT_OFFERED = "this platform does not support it"
 # The modules that a revert on any platform may import on first use, directly or through the standard library.
 _LAZY_MODULES = (
     *("console.util.quantity", "console.util.redaction", "console.util.secret_names", "console.model.abort_conditions"),
-    *("console.boundary.toml_text", "console.boundary.yaml_text", "ctypes", "difflib", "psutil", "yaml"),
+    *("console.util.input.toml_text", "console.util.input.yaml_text", "ctypes", "difflib", "psutil", "yaml"),
     *("encodings.ascii", "encodings.idna", "encodings.latin_1", "encodings.utf_8_sig", "encodings.unicode_escape"),
 )
 

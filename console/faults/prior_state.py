@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 
 

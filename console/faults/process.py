@@ -10,13 +10,13 @@ from typing import Any, ClassVar, NotRequired
 
 from typing_extensions import TypedDict
 
-from console.impact.thresholds import MAX_STUCK_SHARE
 from console.model.component import Role
 from console.model.fault import Availability, Fault
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.impact.thresholds import MAX_STUCK_SHARE
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.tikv.cluster_identity import request_cluster_id
 
 from .kind import (

@@ -18,13 +18,13 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary.revert_priority import prioritize_revert
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
+from console.util.revert_priority import prioritize_revert
 from console.util.structs import replace
 
 from .apply import MAX_PENDING_CALL_S

@@ -17,13 +17,13 @@ from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
 
 from msgspec import Struct
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.lab_sizing import STORE_LIMIT_BYTES, USAGE_KEY, MemoryBudget, build_store_defaults
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.formatting import pluralize
+from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_size
 
 from .kind import (

@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.quantity import parse_quantity
 
 from .kind import InstanceUndo, require_instance

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT, STORE_PORT
 from console.tikv.command_line import find_bound_port
 from console.tikv.grpc_channel import Endpoint

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
-from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .lab import Lab

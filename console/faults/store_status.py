@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any
 
-from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.model.versions import VOLATILE_SETTINGS, parse_version
-from console.observe.instance_facts import InstanceFacts
-from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.tikv_metrics import DEADLINE_S, reduce_metrics
+from console.util.input.shapes import read_mapping
 from console.util.quantity import parse_size
 
 from .lab import Lab

@@ -35,7 +35,7 @@ from console.model.component import (
 )
 from console.model.domains import DomainType, describe_ambiguity, normalize_domain_name
 from console.model.locations import map_locations, map_zones
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
     ALL_BUT_PATTERN,
     ANY_PLACE,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.model.versions import list_limitations
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .lab import Lab

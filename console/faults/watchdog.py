@@ -17,7 +17,6 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from console.boundary.thread_pool import install_thread_pool
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState
 from console.model.platform import PlatformError
 from console.settings import Settings, SettingsError, load_settings
@@ -33,6 +32,7 @@ from console.storage.leases import (
     read_boot_id,
     release_lease,
 )
+from console.util.thread_pool import install_thread_pool
 
 from . import revert_procedure
 from .lab import Lab

@@ -5,8 +5,8 @@ API V1 stores raw and transactional keys in one key space, and mixing them is un
 writes therefore require a cluster that is known to be RawKV-only.
 
 In a scratch lab, the consistency check and the built-in workload may run alongside a transactional app, because their
-keys are encoded (`consistency/keys.py`). This exception does not apply to canary records, which use go-ycsb's unencoded
-keys.
+keys are encoded (`workloads/consistency/keys.py`). This exception does not apply to canary records, which
+use go-ycsb's unencoded keys.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import DATA_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import DATA_LABEL, InstanceFacts
 from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.command_line import read_ycsb_properties
+from console.util.input.shapes import read_list, read_mapping
 
 from .api_version import USES_API_V2, uses_api_v2
 from .guard import describe_forbidden

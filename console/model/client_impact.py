@@ -1,4 +1,4 @@
-"""The record of what clients got during a session, which `impact/measurement.py` keeps and every view reads."""
+"""The record of what clients got during a session, which `monitor/impact/measurement.py` keeps and every view reads."""
 
 from __future__ import annotations
 

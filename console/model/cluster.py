@@ -227,7 +227,7 @@ class SqlTraffic(Struct, frozen=True):
     """Per-server TiDB traffic that has not been added to the cluster total yet.
 
     The servers are scraped at different times, so their counts are buffered until they can be summed over the same
-    period. See `cluster/sql_traffic.py`.
+    period. See `monitor/state/sql_traffic.py`.
     """
 
     servers: Mapping[str, SqlHistory] = EMPTY_MAPPING
@@ -302,7 +302,7 @@ class TrafficSample(Struct, frozen=True):
 
 
 class Outage(Struct, frozen=True):
-    """A time in which clients kept trying and nothing succeeded, as found by `impact/floor.py`."""
+    """A time in which clients kept trying and nothing succeeded, as found by `monitor/impact/floor.py`."""
 
     began: float
     tried_at: float  # the end of the latest interval with an attempt

@@ -40,7 +40,7 @@ class OperationOutcome(LabeledEnum):
 
 
 class Model(StrEnum):
-    """The name of a workload in `consistency/workloads`."""
+    """The name of a workload in `workloads/consistency/workloads`."""
 
     REGISTER = "register"
     SET = "set"

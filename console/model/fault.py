@@ -92,7 +92,7 @@ class Fault(Struct, frozen=True):
     ends_process: bool = False  # a target exit without a crash log is expected, not a crash
     expected_crashes: tuple[str, ...] = ()  # substrings of crash messages that are expected under this fault
     status: ComponentStatus = IMPAIRED  # shown on the map for a component with this diagnosis
-    same_as: SameAs | None = None  # if None, the fault has a signature in `diagnose/signatures`
+    same_as: SameAs | None = None  # if None, the fault has a signature in `monitor/diagnose/signatures`
     also_diagnosed_as: FaultType | None = None  # another diagnosis that also counts as correct
     mechanism: str = ""  # how the platform implements the fault
 

@@ -1,4 +1,4 @@
-"""The client impact of one fault, as computed by `impact/attribution.py`."""
+"""The client impact of one fault, as computed by `monitor/impact/attribution.py`."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ class ReadRound(Struct, frozen=True, omit_defaults=True):
     regions: int  # number of sampled regions
     served: tuple[ServedRead, ...] = ()
     stalled: tuple[int, ...] = ()  # last known leader store of each unavailable region
-    waited_s: float = 0.0  # age of the oldest pending read; see `cluster/reads.py`
+    waited_s: float = 0.0  # age of the oldest pending read; see `monitor/state/reads.py`
     t: float = 0.0  # end of the round, taken from the observation
     # TSO outage duration, in whole rounds. 0 if this round got a timestamp, and None if not measured.
     timestamp_waited_s: float | None = None

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.application import APPLICATION
 from console.model.cluster import format_source
 from console.model.diagnosis import Diagnosis
@@ -15,8 +14,9 @@ from console.model.incident import DetectionSource, Finding
 from console.model.observation import BUILTIN_LOAD, CONSOLE, DOCKER, LAB, LOAD_TOOL, YCSB, Observation
 from console.model.reads import READER
 from console.model.ticket import WHOLE_CLUSTER
-from console.observe.record import FlightRecord
-from console.observe.record_truth import list_injections
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.monitor.observe.record import FlightRecord
+from console.monitor.observe.record_truth import list_injections
 
 _PROBE_KINDS = ("status", "direct", "path", "tcp", "ping", "metrics", "sql-metrics")
 MAX_RECOVERY_S = 120.0  # how long after an incident to look for client recovery

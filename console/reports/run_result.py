@@ -7,7 +7,6 @@ import statistics
 from collections.abc import Sequence
 from itertools import pairwise
 
-from console.impact.fault_outcome import build_outcome
 from console.model.checklist import Checklist, ScenarioChart
 from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
@@ -20,6 +19,7 @@ from console.model.result_summary import REVERT_STEP, ResultSummary
 from console.model.run_facts import RunFacts
 from console.model.run_values import Gate, RunEvent
 from console.model.view import ChartMark, ResultRow
+from console.monitor.impact.fault_outcome import build_outcome
 from console.storage.runs import StoredRun
 from console.util.formatting import compact_units, format_sentence
 from console.util.safe_output import clean_line

@@ -10,7 +10,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.boundary import caps
 from console.faults.scratch.record import read_record
 from console.model.application import (
     MAX_QUOTED_ERROR_LENGTH,
@@ -25,22 +24,23 @@ from console.model.fault import Refusal
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_events import Noted, SessionEvent
-from console.observe.plan import Sources
-from console.observe.supervised_source import Emit, Tasks
+from console.monitor.observe.plan import Sources
+from console.monitor.observe.supervised_source import Emit, Tasks
 from console.settings import ApplicationSettings
 from console.tikv.address import join_address, split_address
 from console.tikv.region_responses import format_key
 from console.tikv.region_split import list_undecodable_boundaries
 from console.util.formatting import elide_middle
+from console.util.input import caps
 
 from .application_sql import build_sql_probe
 from .change_counter import ChangeCounter
 from .resources import SessionResources
 
 if TYPE_CHECKING:
-    from console.application.logs import ApplicationLogs
-    from console.application.probes import Application, Prober
     from console.tidb.sql_probe import SqlProbe
+    from console.workloads.app.logs import ApplicationLogs
+    from console.workloads.app.probes import Application, Prober
 
     from .application_verifier import DataVerifier
 
@@ -129,7 +129,7 @@ class ApplicationController:
 
     @cached_property
     def _logs(self) -> ApplicationLogs:
-        from console.application.logs import ApplicationLogs
+        from console.workloads.app.logs import ApplicationLogs
 
         return ApplicationLogs()
 
@@ -186,8 +186,8 @@ class ApplicationController:
 
     async def start_anew(self) -> None:
         """Start or restart the app, and wait until a probe passes. Raises NotReadyError."""
-        from console.application.probes import Prober
-        from console.application.program import ProgramError
+        from console.workloads.app.probes import Prober
+        from console.workloads.app.program import ProgramError
 
         assert self.settings is not None
         await self._stop()
@@ -231,7 +231,7 @@ class ApplicationController:
 
     async def _start_sql_probe(self, settings: ApplicationSettings) -> None:
         """Start the SQL probe if needed. Raises NotReadyError if a required SQL endpoint cannot be verified."""
-        from console.application.interface import asks_for_sql
+        from console.workloads.app.interface import asks_for_sql
 
         if self.sql_probe is not None or (settings.is_simulated and not asks_for_sql(settings)):
             return
@@ -325,7 +325,7 @@ class ApplicationController:
         return None
 
     def _build_application(self, settings: ApplicationSettings) -> Application:
-        from console.application.real import RealApplication
+        from console.workloads.app.real import RealApplication
 
         if not settings.is_simulated:
             # Reuse the instance after a restart, so that its hung check commands still count against the limit.

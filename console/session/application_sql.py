@@ -20,7 +20,7 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
 
     On a cluster with TiDB, an app counts as a SQL app unless it uses the `{pd}` placeholder and not `{sql}`.
     """
-    from console.application.interface import asks_for_pd, asks_for_sql
+    from console.workloads.app.interface import asks_for_pd, asks_for_sql
 
     is_required = asks_for_sql(application)
     if lab is None:

@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 import msgspec
 
-from console.application.logs import ApplicationLogs
-from console.application.verify_command import VerifyAttempt, VerifyCommand
-from console.impact.lag import (
+from console.model.application import APPLICATION, VERIFY_KIND, DataStatus, ProbeErrorKind, Verification
+from console.model.observation import Observation
+from console.monitor.impact.lag import (
     is_serving,
     measure_silence,
 )
-from console.model.application import APPLICATION, VERIFY_KIND, DataStatus, ProbeErrorKind, Verification
-from console.model.observation import Observation
-from console.observe.supervised_source import Emit, Tasks
+from console.monitor.observe.supervised_source import Emit, Tasks
 from console.util.structs import replace
+from console.workloads.app.logs import ApplicationLogs
+from console.workloads.app.verify_command import VerifyAttempt, VerifyCommand
 
 from .resources import SessionResources
 

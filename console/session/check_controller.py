@@ -7,14 +7,6 @@ from functools import partial
 
 import msgspec
 
-from console.consistency.config import (
-    CONCLUDE_LINE,
-    RunningClient,
-    build_config,
-    create_run_name,
-    remove_old_histories,
-)
-from console.consistency.consent import count_ranges, preview_check
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import (
     CheckPhase,
@@ -31,6 +23,14 @@ from console.model.session_api import RefusedError
 from console.model.session_events import Noted
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
+from console.workloads.consistency.config import (
+    CONCLUDE_LINE,
+    RunningClient,
+    build_config,
+    create_run_name,
+    remove_old_histories,
+)
+from console.workloads.consistency.consent import count_ranges, preview_check
 
 from .client_controller import ClientController
 

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-from console.consistency.config import (
+from console.model.consistency import CheckPreview
+from console.model.session_events import Noted, SessionEvent
+from console.monitor.observe.supervised_source import Emit
+from console.storage import StorageError
+from console.workloads.consistency.config import (
     RemovalResult,
     RunningClient,
     remove_abandoned_keys,
 )
-from console.model.consistency import CheckPreview
-from console.model.session_events import Noted, SessionEvent
-from console.observe.supervised_source import Emit
-from console.storage import StorageError
 
 from .resources import SessionResources
 

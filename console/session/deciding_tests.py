@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.cluster import Cluster
 from console.model.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
-from console.observe import probe
-from console.observe.addresses import ComponentAddresses
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.monitor.observe import probe
+from console.monitor.observe.addresses import ComponentAddresses
 from console.util.safe_output import clean_line
 
 from .diagnosis_policy import MAX_RECENT_INCIDENTS

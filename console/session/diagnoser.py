@@ -11,17 +11,24 @@ from typing import Any
 
 import msgspec
 
-from console.boundary import caps, json_text, text_file
-from console.diagnose.llm.bundle import Bundle
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, NarrativeText, TokenUsage, ToolCall
-from console.diagnose.llm.model_client import estimate_cost
-from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import RULES_AUTHOR, DiagnosisRun, DiagnosisScore, DiagnosisStatus
 from console.model.view import ComponentDetails
-from console.observe.addresses import ComponentAddresses
+from console.monitor.diagnose.llm.bundle import Bundle
+from console.monitor.diagnose.llm.message import (
+    Chunk,
+    DiagnosisAnswer,
+    DiagnosisError,
+    NarrativeText,
+    TokenUsage,
+    ToolCall,
+)
+from console.monitor.diagnose.llm.model_client import estimate_cost
+from console.monitor.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.observe.addresses import ComponentAddresses
 from console.tikv.pd_client import PdClient, PdResponse
 from console.util.data_folder import make_private_folder, refuse_link
+from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

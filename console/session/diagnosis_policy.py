@@ -7,15 +7,21 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 
-from console.diagnose.ambiguity import compare_diagnoses
-from console.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
-from console.diagnose.llm.message import Chunk, ToolCall
-from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
-from console.diagnose.llm.prompt import Looker
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_impact, rank_incident
 from console.model.diagnosis import RULES_AUTHOR, Ambiguity
 from console.model.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
+from console.monitor.diagnose.ambiguity import compare_diagnoses
+from console.monitor.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
+from console.monitor.diagnose.llm.message import Chunk, ToolCall
+from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
+from console.monitor.diagnose.llm.prompt import Looker
+from console.monitor.diagnose.pipeline import (
+    DiagnosedIncident,
+    DiagnosisPipeline,
+    can_displace,
+    rank_impact,
+    rank_incident,
+)
 from console.settings import DiagnoseSettings
 from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line

@@ -9,7 +9,6 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable
 
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
 from console.model.exit_codes import ExitCode
@@ -20,9 +19,10 @@ from console.model.platform import (
 )
 from console.model.session_events import Noted
 from console.model.view import SIMULATED_SOURCE, Mode
-from console.observe.clock import Clock
-from console.observe.plan import Plan
-from console.observe.supervised_source import HEALTH_REPEAT_S
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.plan import Plan
+from console.monitor.observe.supervised_source import HEALTH_REPEAT_S
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder

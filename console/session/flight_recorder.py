@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from console.model.observation import LAB, Observation
-from console.observe.record import PACKED_SUFFIX, RecordWriter, find_file, list_parts, list_records
+from console.monitor.observe.record import PACKED_SUFFIX, RecordWriter, find_file, list_parts, list_records
 from console.settings import RecordSettings
 from console.storage.folder import is_in_use
 from console.util.data_folder import make_private_folder

@@ -6,8 +6,8 @@ from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.observe.record import TIME_DIGITS
-from console.observe.supervised_source import clean_observation
+from console.monitor.observe.record import TIME_DIGITS
+from console.monitor.observe.supervised_source import clean_observation
 
 from .parts import SessionParts
 from .sinks import IncidentChanges

@@ -9,13 +9,13 @@ from typing import Any
 
 import msgspec
 
-from console.boundary.shapes import read_list
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.platform import PlatformError
 from console.model.view import ComponentDetails, UsageSeries
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import InstanceReader
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import InstanceReader
+from console.util.input.shapes import read_list
 from console.util.safe_output import clean_block, clean_line, clean_lines, clean_structure
 
 MAX_SAMPLES = 60  # samples per instance: two minutes

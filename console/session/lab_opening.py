@@ -19,7 +19,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import NoClusterError, OpenError, PlatformError, list_platform_names, load_traits
 from console.model.retry import Backoff
-from console.observe.clock import Clock
+from console.monitor.observe.clock import Clock
 from console.storage import Database, StorageError
 from console.storage.labs import close_ended_simulations, remember_lab
 from console.tikv.tls import TlsError

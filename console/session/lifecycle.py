@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from console.diagnose.signatures import load_tables
 from console.faults.network_watch import NetworkWatch
 from console.faults.platform import get_platform
 from console.model.fault import Revert
 from console.model.platform import PlatformError
+from console.monitor.diagnose.signatures import load_tables
 
 from .lab_opening import preload_reverts
 from .parts import SessionParts

@@ -7,7 +7,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from console.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.extras import load_extra
 from console.model.crash import Crash
 from console.model.election_settings import RaftSettings
@@ -17,6 +16,7 @@ from console.model.observation import Observation
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted
 from console.model.view import Chapter, ComponentDetails, View
+from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.util.own_process import BEAT_S
 from console.util.safe_output import clean_line
 from console.util.structs import replace

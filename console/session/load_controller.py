@@ -11,9 +11,6 @@ from functools import partial
 import msgspec
 from msgspec.structs import asdict
 
-from console.builtin_load.config import LoadConfig, count_threads, preview_load
-from console.consistency.config import RunningClient, build_config, create_run_name
-from console.consistency.consent import count_ranges
 from console.faults.builtin_load import read_builtin_load
 from console.faults.watchdog_process import LOG_NAME
 from console.model.builtin_load import (
@@ -30,10 +27,13 @@ from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted, SessionEvent
 from console.model.traffic_source import has_tidb
-from console.observe.supervised_source import Emit
+from console.monitor.observe.supervised_source import Emit
 from console.storage.load_files import LoadFiles
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
+from console.workloads.builtin.config import LoadConfig, count_threads, preview_load
+from console.workloads.consistency.config import RunningClient, build_config, create_run_name
+from console.workloads.consistency.consent import count_ranges
 
 from .client_controller import ClientController
 from .resources import SessionResources

@@ -8,21 +8,21 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
-from console.application.command_line import PD_VARIABLE, build_command, build_sql_variables, uses_sql_endpoint
-from console.application.program import Program, ProgramError, describe_exit, start_program
 from console.faults.lab import Lab
-from console.load_tools.load_command import LoadCommand
-from console.load_tools.load_output import LoadOutput
 from console.model.load_tool import STATE_KIND, ToolFailure, ToolPhase, ToolReport
 from console.model.observation import LOAD_TOOL, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.view import Mode
-from console.observe.supervised_source import Emit
-from console.observe.ycsb import LogThinner
+from console.monitor.observe.supervised_source import Emit
+from console.monitor.observe.ycsb import LogThinner
 from console.storage import StorageError
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
+from console.workloads.app.command_line import PD_VARIABLE, build_command, build_sql_variables, uses_sql_endpoint
+from console.workloads.app.program import Program, ProgramError, describe_exit, start_program
+from console.workloads.tools.load_command import LoadCommand
+from console.workloads.tools.load_output import LoadOutput
 
 from .application_controller import NotReadyError
 from .resources import SessionResources

@@ -10,7 +10,6 @@ import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from console.consistency.config import remove_abandoned_keys
 from console.faults import revert_procedure
 from console.faults.lab import Lab
 from console.faults.markers import release_markers
@@ -42,6 +41,7 @@ from console.util.correlation import correlate_call
 from console.util.installation import has_source_changed
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 from console.util.safe_output import clean_line
+from console.workloads.consistency.config import remove_abandoned_keys
 
 ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 

@@ -9,7 +9,6 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
 
-from console.cluster.fold import fold
 from console.faults.actor import Actor
 from console.faults.injection_planner import build_refused_preview
 from console.faults.lab import Lab
@@ -18,9 +17,10 @@ from console.model.fault import Injection, InjectionRequest, Preview, Refusal
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
-from console.observe.clock import Clock
-from console.observe.plan import Plan, Sources
-from console.observe.supervised_source import clean_observation
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.plan import Plan, Sources
+from console.monitor.observe.supervised_source import clean_observation
+from console.monitor.state.fold import fold
 from console.util.correlation import correlate_call
 
 from .change_counter import ChangeCounter

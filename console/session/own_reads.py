@@ -13,9 +13,9 @@ from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.reads import PAUSE_KIND, READER
-from console.observe.plan import Sources
-from console.observe.probe import parse_address
-from console.observe.supervised_source import Emit, run_concurrently, supervise
+from console.monitor.observe.plan import Sources
+from console.monitor.observe.probe import parse_address
+from console.monitor.observe.supervised_source import Emit, run_concurrently, supervise
 from console.tikv.address import STORE_PORT, split_address
 from console.util.safe_output import clean_line
 
@@ -101,8 +101,8 @@ class ReadingSupervisor:
 
     async def _read(self) -> None:
         # Importing gRPC takes 0.1s, which must not block the probes.
-        await asyncio.to_thread(importlib.import_module, "console.observe.reading_client")
-        from console.observe.reading_client import ReadingClient, TimestampAccess
+        await asyncio.to_thread(importlib.import_module, "console.monitor.observe.reading_client")
+        from console.monitor.observe.reading_client import ReadingClient, TimestampAccess
         from console.tikv.timestamp_client import TimestampClient
 
         resources = self._resources

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.cluster import Cluster
 from console.model.fault import Injection
 from console.model.session_events import SessionEvent
 from console.model.view import Mode
-from console.observe.clock import Clock
-from console.observe.plan import Sources
-from console.observe.supervised_source import Tasks
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.plan import Sources
+from console.monitor.observe.supervised_source import Tasks
 from console.settings import Settings
 from console.storage import Database
 

@@ -9,25 +9,25 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from console.builtin_load.config import LoadConfig, start_load_process
-from console.consistency.config import CheckConfig, RunningClient, start_check_process
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.application import SimulatedKind
 from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
 from console.model.election_settings import RaftSettings
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
-from console.observe.clock import Clock
-from console.observe.plan import Plan
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.plan import Plan
 from console.settings import ApplicationSettings, Settings, get_state_dir
 from console.storage import Database
+from console.workloads.builtin.config import LoadConfig, start_load_process
+from console.workloads.consistency.config import CheckConfig, RunningClient, start_check_process
 
 from .flight_recorder import Recording
 from .lab_supervisor import LabSupervisor
 
 if TYPE_CHECKING:
-    from console.application.probes import Application
+    from console.workloads.app.probes import Application
 
 
 class Experiments(Protocol):

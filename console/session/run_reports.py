@@ -149,8 +149,8 @@ async def _find_run(db: Database, name: str) -> runs.StoredRun:
 
 
 def _read_saved_run(name: str) -> runs.StoredRun:
-    from console.boundary.text_file import has_file
     from console.storage.saved_runs import read_saved_run
+    from console.util.input.text_file import has_file
 
     if not name or not has_file(Path(name)):
         raise UnavailableError(f"no run {clean_line(name, 80)}")

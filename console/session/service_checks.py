@@ -17,14 +17,14 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from console.boundary import caps, json_text, text_file
-from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.boundary.shapes import read_mapping
-from console.boundary.web_api import ApiError, call_api
-from console.diagnose.llm.model_client import build_model_settings
 from console.model.listed_rows import ServiceState, ServiceStatus
+from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.settings import Settings
 from console.util.data_folder import refuse_link
+from console.util.http.web_api import ApiError, call_api
+from console.util.input import caps, json_text, text_file
+from console.util.input.secret_reference import MissingSecretError, resolve_secret
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from console.diagnose.sql.causes import is_sql_incident
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
@@ -31,8 +30,9 @@ from console.model.sql_evidence import (
     describe_login_problem,
 )
 from console.model.traffic_source import has_tidb
-from console.observe.plan import Sources
-from console.observe.supervised_source import Emit
+from console.monitor.diagnose.sql.causes import is_sql_incident
+from console.monitor.observe.plan import Sources
+from console.monitor.observe.supervised_source import Emit
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.safe_output import clean_line
 from console.util.secrets import SQL_PASSWORD_VARIABLE

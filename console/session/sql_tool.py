@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from console.diagnose.llm.request_path import describe_inspection
 from console.model.cluster import Cluster
 from console.model.sql_evidence import MAX_ITEMS, SqlInspection
+from console.monitor.diagnose.llm.request_path import describe_inspection
 from console.util.safe_output import clean_line
 
 from .sql_schedule import INSPECTION_PERIOD_S

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from statistics import fmean
 
 from console.faults.load_generator import MIN_STUCK_S
-from console.impact.reference_rates import limit_to_average, measure_baseline_before
-from console.impact.thresholds import MAX_STUCK_SHARE
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.health.component_health import evaluate_components, is_load_running
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import ClientErrorKind
+from console.monitor.impact.reference_rates import limit_to_average, measure_baseline_before
+from console.monitor.impact.thresholds import MAX_STUCK_SHARE
 
 from .operations import Operations
 from .resources import SessionResources

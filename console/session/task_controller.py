@@ -1,4 +1,4 @@
-"""The session's side of the task launcher, which `console/trials` implements."""
+"""The session's side of the task launcher, which `console/suites` implements."""
 
 from __future__ import annotations
 

@@ -15,9 +15,6 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.detect.crashes import list_incident_crashes
-from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.impact_text import summarize_impact
 from console.model.cluster import Cluster, format_source
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
@@ -35,6 +32,9 @@ from console.model.session_events import (
 )
 from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.vocabulary import Symptom
+from console.monitor.detect.crashes import list_incident_crashes
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.impact_text import summarize_impact
 from console.storage import Database, StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from console.model.session_api import UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import Mode
-from console.observe.record import RecordError, read_record
+from console.monitor.observe.record import RecordError, read_record
 from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES

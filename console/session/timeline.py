@@ -8,10 +8,6 @@ from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from console.boundary.shapes import read_mapping
-from console.impact.lag import (
-    describe_lag,
-)
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, is_instance_source
@@ -25,7 +21,11 @@ from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Obse
 from console.model.session_events import FaultRemoved, Noted, Refused, RevertBegun, Reverted, RunEnded, SessionEvent
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.model.vocabulary import Symptom
+from console.monitor.impact.lag import (
+    describe_lag,
+)
 from console.util.formatting import pluralize
+from console.util.input.shapes import read_mapping
 from console.util.private_text import hide_private
 from console.util.safe_output import clean_line
 from console.util.structs import replace

@@ -6,8 +6,8 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.storage import StorageError, watch_news
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts
 from console.util.own_process import calculate_beat_delay

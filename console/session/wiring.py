@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.component import Role
 from console.model.diagnosis import DiagnosisRun
 from console.model.observation import Observation
 from console.model.session_events import DiagnosisDone, Noted
-from console.observe.plan import Sources
-from console.observe.supervised_source import Tasks
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.observe.plan import Sources
+from console.monitor.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
 from .application_controller import ApplicationController

@@ -31,7 +31,6 @@ from typing import Any, Self, TypeVar
 from aiohttp import web
 from msgspec import Struct, field
 
-from console.boundary.listener import close_listener
 from console.sim.physics.world import World
 from console.sim.wire.anthropic.server import ModelEndpoint
 from console.sim.wire.clock import SimClock
@@ -39,6 +38,7 @@ from console.sim.wire.docker.app import DockerApi
 from console.sim.wire.docker.profile import ENGINE_PROFILES
 from console.sim.wire.listener import PortListener, PortState
 from console.sim.wire.ports import Ports, find_free_subnet
+from console.util.http.listener import close_listener
 from console.util.structs import replace
 
 from .physics.kernel.event_queue import run_on_event_loop

@@ -14,9 +14,9 @@ from sqlite3 import Connection
 
 import msgspec
 
-from console.boundary import caps, text_file
 from console.model.session_events import RepositoryEvent
 from console.util.data_folder import refuse_link
+from console.util.input import caps, text_file
 from console.util.safe_output import clean_line
 
 from .database import Database

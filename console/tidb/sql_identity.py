@@ -11,9 +11,9 @@ import re
 
 import aiomysql
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdClient
+from console.util.input.shapes import read_list, read_mapping
 
 from .sql_errors import MISSING_TABLE_CODES, SqlSetupError, classify_error
 from .sql_pool import SqlSession

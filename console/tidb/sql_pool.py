@@ -20,15 +20,15 @@ from typing import Any
 
 import aiomysql
 
-from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.error_codes import TIMEOUT_CODE
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
+from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_secret
 
 from .login_gate import LoginGate

@@ -21,9 +21,9 @@ from console.model.application import APPLICATION, SQL_ROUND_KIND, SqlRound
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
-from console.observe.clock import Clock
-from console.observe.instance_facts import InstanceFacts
-from console.observe.supervised_source import repeat_every
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.supervised_source import repeat_every
 from console.settings import SqlSettings
 from console.tikv.address import join_address
 from console.tikv.command_line import find_bound_port

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from console.boundary.shapes import read_mapping
 from console.faults.lab import Lab
 from console.model.component import Role
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 MAX_TABLES = 20

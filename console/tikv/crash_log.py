@@ -15,9 +15,9 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 
-from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
 from console.model.platform import PlatformError
+from console.util.input import caps
 from console.util.safe_output import clean_line, clean_lines
 
 LOG = logging.getLogger(__name__)

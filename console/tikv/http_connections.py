@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from console.boundary.http_client import HttpPool, Response
+from console.util.http.http_client import HttpPool, Response
 
 from .tls import TlsAccess
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.boundary.shapes import read_list, read_mapping
+from console.util.input.shapes import read_list, read_mapping
 
 from .pd_client import PdClient
 from .region_route import RegionRoute

@@ -16,11 +16,12 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from console.boundary import caps, http_body, json_text
-from console.boundary.error_page import is_html, quote_body
-from console.boundary.http_client import HttpError
-from console.boundary.revert_priority import is_reverting
-from console.boundary.shapes import read_list, read_mapping
+from console.util.http import http_body
+from console.util.http.error_page import is_html, quote_body
+from console.util.http.http_client import HttpError
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_list, read_mapping
+from console.util.revert_priority import is_reverting
 from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials
 

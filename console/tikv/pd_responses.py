@@ -10,12 +10,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
 from console.model.domains import read_zone_label, select_site_labels
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
 from console.util.go_duration import parse_go_duration
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 
 SQL_PREFIX = b"/topology/tidb/"
 _SQL_ADDRESS = re.compile(r"(?P<address>(?P<host>[\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)

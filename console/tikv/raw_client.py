@@ -18,9 +18,9 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 from msgspec import Struct
 
-from console.boundary.protobuf import build_messages
 from console.model.consistency import OperationOutcome
 from console.model.platform import PlatformError
+from console.util.input.protobuf import build_messages
 
 from .cluster_identity import ClusterIdentity
 from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel

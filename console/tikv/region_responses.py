@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
 from console.model.placement import RegionVoters
 from console.util.finite_number import parse_int, read_finite
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .key_encoding import abbreviate_table_key, find_table_id

@@ -9,10 +9,10 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
 from console.model.platform import PlatformError
 from console.util.finite_number import parse_int
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 
 from .key_encoding import KeyRange
 from .pd_client import PdClient

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 
 from .key_encoding import find_encoded_prefix
 from .pd_client import PdClient

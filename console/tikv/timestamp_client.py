@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from grpclib.client import Channel, StreamStreamMethod
 from grpclib.exceptions import GRPCError
 
-from console.boundary.protobuf import build_messages
 from console.model.platform import PlatformError
+from console.util.input.protobuf import build_messages
 
 from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel
 from .tls import NO_TLS, TlsAccess

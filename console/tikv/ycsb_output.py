@@ -14,9 +14,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary import caps, json_text
-from console.boundary.shapes import read_list
 from console.model.error_codes import OTHER_CODE
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_list
 
 _SYSBENCH_LINE = re.compile(
     r"^\[\s*(?P<elapsed_s>\d+)s\s*\] (?:thds|threads): \d+,? tps: (?P<tps>[\d.]+)"

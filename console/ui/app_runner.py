@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator, Mapping
 from types import FrameType
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
-from console.boundary.thread_pool import install_thread_pool
 from console.log import LOG_FILE
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import calculate_beat_delay, keep_large_buffers_off_heap
+from console.util.thread_pool import install_thread_pool
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
 from .terminal.plain_characters import make_plain

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from console.impact.fault_outcome import FaultOutcome, build_outcome
 from console.model.application import DataStatus
 from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
@@ -22,6 +21,7 @@ from console.model.health.membership import list_components
 from console.model.result_summary import ResultSummary
 from console.model.tasks import Task
 from console.model.view import Mode, View
+from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.private_text import hide_private

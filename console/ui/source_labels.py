@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, Instance, PdStore, Probe
 from console.model.component import Role
 from console.model.health.component_health import Condition, evaluate_component, evaluate_components
 from console.model.health.component_status import FROZEN, ComponentStatus, LinkState
 from console.model.observation import Reach
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status
 
 from .formatting import format_age, format_milliseconds
 from .styled_text import Span

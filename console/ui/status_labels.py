@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 
-from console.impact.cluster_status import Impact
 from console.model.cluster import MAX_UNREAD_LINES, SourceHealth, TrafficSample
 from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
@@ -13,6 +12,7 @@ from console.model.impact_summary import ImpactSummary
 from console.model.load_tool import ToolPhase
 from console.model.traffic_source import has_tidb
 from console.model.view import Mode, View
+from console.monitor.impact.cluster_status import Impact
 
 # A workload is silent after this many reporting intervals without output, but never sooner than `MIN_SILENCE_S`.
 SILENT_INTERVALS = 2.5

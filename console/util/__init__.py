@@ -1,4 +1,4 @@
-"""General utilities: text cleaning, secret redaction, formatting, number parsing, and process and file helpers.
+"""General utilities: text cleaning, secret redaction, formatting, process and file helpers, HTTP and untrusted input.
 
 This is the lowest layer, so it imports no other package of the console.
 """

@@ -11,9 +11,9 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from console.consistency.workloads.register import MAX_OPERATIONS as REGISTER_OPERATIONS
 from console.model.consistency import CLIENTS
-from tests.consistency.histories import END_OF_HISTORY, build_porcupine, generate_events
+from console.workloads.consistency.workloads.register import MAX_OPERATIONS as REGISTER_OPERATIONS
+from tests.workloads.consistency.histories import END_OF_HISTORY, build_porcupine, generate_events
 
 HOURS_OPERATIONS = 360_000
 UNKNOWN_SHARE = 0.005

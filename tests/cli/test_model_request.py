@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from console.cli.main import run
-from console.diagnose.llm.model_client import build_model_settings
 from console.model.exit_codes import ExitCode
+from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.session.diagnoser import PROMPTS_FOLDER, save_prompt, save_tool_calls
 from console.settings import DiagnoseSettings, get_state_dir
 

@@ -11,7 +11,7 @@ import re
 import pytest
 
 from console.model.exit_codes import ExitCode
-from console.observe import probe
+from console.monitor.observe import probe
 from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database

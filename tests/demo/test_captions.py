@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from console.demo.captions import describe_detection, describe_diagnosis_change, summarize_demo
-from console.impact.fault_outcome import FaultOutcome
 from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_record import FaultRecord
+from console.monitor.impact.fault_outcome import FaultOutcome
 from console.util.structs import replace
 
 # When each source first showed a symptom of a fault that began at 10.0. The earliest is the console's detection.

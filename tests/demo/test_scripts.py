@@ -11,9 +11,9 @@ from console.cli.common import CommandError
 from console.demo.commands import demo
 from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
-from console.impact.cluster_status import build_cluster_status
 from console.model.exit_codes import ExitCode
 from console.model.health.component_status import UNSEEN
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
 from tests.support.results import format_session

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from console.faults.kind import InjectionSpec
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.faults.syncs import DiskError
 from console.platforms.docker.lab import DockerLab
 

@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from console.model.fault import InjectionRequest
-from console.observe.direct_probe import DirectProbe
+from console.monitor.observe.direct_probe import DirectProbe
 from tests.faults.environment import DEADLINE_S
 from tests.faults.fixtures import Sessions
 

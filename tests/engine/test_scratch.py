@@ -21,7 +21,7 @@ from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import read_record
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.network import Partition
 from console.platforms.docker.lab import DockerLab
 from console.session import scratch_labs

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.helper import LAB_LABEL
 from tests.faults.environment import LOAD, MEMBERS, SERVICES, STORES
 

@@ -15,7 +15,6 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
-from console.impact.measurement import ImpactLog
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
@@ -23,6 +22,7 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
+from console.monitor.impact.measurement import ImpactLog
 from tests.support.builders import build_pd_store, build_traffic
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]

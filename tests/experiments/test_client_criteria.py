@@ -13,7 +13,7 @@ from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.outage import summarize_outage
 from console.model.experiment import Sample
 from console.util.formatting import compact_units
-from tests.impact.clusters import build_cluster, build_stall, fold_rounds, summarize
+from tests.monitor.impact.clusters import build_cluster, build_stall, fold_rounds, summarize
 from tests.support.builders import build_run_measures
 
 NO_READS = {}  # read probe rounds by second; an empty round is healthy

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from console.cli.main import run as run_command
-from console.consistency.history import History
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import read_document
 from console.experiments.run_state import RunState
@@ -46,6 +45,7 @@ from console.session.options import Options
 from console.settings import Settings
 from console.storage import runs
 from console.util.structs import replace
+from console.workloads.consistency.history import History
 from tests.reports.archives import read_archive
 from tests.support.relaxed_timeouts import relax_deadlines
 

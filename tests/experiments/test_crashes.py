@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.detect.crashes import ExpectedExit
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.exit_codes import ExitCode
-from console.observe.record import read_record
+from console.monitor.detect.crashes import ExpectedExit
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.record import read_record
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

@@ -4,14 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from console.cluster import fold
 from console.experiments.criteria import parse_criterion
 from console.experiments.effect_watch import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
+from console.monitor.state import fold
 from console.reports.run_report import build_connections_section, build_stores_section
 from console.util.safe_output import clean_structure
-from tests.detect.builders import REFUSED_ANSWER, Stream
+from tests.monitor.detect.builders import REFUSED_ANSWER, Stream
 from tests.support.builders import build_run_measures
 
 INJECTED_AT = 10

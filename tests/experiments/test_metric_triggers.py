@@ -14,7 +14,6 @@ from unittest.mock import patch
 
 import pytest
 
-from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import CRITERION_METRICS
@@ -26,12 +25,13 @@ from console.model.abort_conditions import UNITS_BY_METRIC, parse_condition
 from console.model.experiment import Experiment
 from console.model.fault import InjectionRequest
 from console.model.observation import Observation
-from console.observe.supervised_source import run_concurrently
+from console.monitor.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
+from console.workloads.app.verify_command import VerifyAttempt, VerifyCommand
 
 from .stored_runs import load_experiment
 

@@ -8,7 +8,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.outage import summarize_outage
 from console.model.impact_summary import ImpactSummary
 from console.reports.run_report import build_report
-from tests.impact.clusters import build_cluster, summarize
+from tests.monitor.impact.clusters import build_cluster, summarize
 
 from .fake_world import FakeWorld, run_experiment
 

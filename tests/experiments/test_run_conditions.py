@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from console.impact.reference_rates import measure_run_baseline
 from console.model.cluster import Cluster, Probe
 from console.model.experiment import Status
 from console.model.observation import Reach
+from console.monitor.impact.reference_rates import measure_run_baseline
 from console.util.structs import replace
 
 from .fake_world import FakeWorld, run_experiment

@@ -16,7 +16,6 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.boundary.caps import EXPERIMENT_FILE
 from console.experiments import library
 from console.experiments.file_format import REQUIRED_FIELDS, add_approval
 from console.experiments.parser import ExperimentDocument, FileProblem, ReadingError, parse_document, read_document
@@ -24,6 +23,7 @@ from console.experiments.validation import check_experiment
 from console.extras.converters.importer import FILL_IN, convert_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
+from console.util.input.caps import EXPERIMENT_FILE
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
 CONSOLE_BLOCK = yaml.safe_load(EXPERIMENT_TEXT)["extensions"][0]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.tikv.names import guess_role
 from console.util.structs import replace
 

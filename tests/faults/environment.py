@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from console.faults.revert_procedure import RevertPace
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.helper import LAB_LABEL
 from console.sim.physics.engine.containers import Network
 from console.sim.physics.programs.chx import run_chx

@@ -10,7 +10,7 @@ from console.faults.process import build_process_kinds
 from console.model.component import Role
 from console.model.platform import Action, Traits
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings
 from console.util.structs import replace
 

@@ -13,13 +13,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from console.detect.detection import Detection
 from console.faults.kind import InjectionSpec
 from console.faults.scratch.record import ScratchRecord, ServerPorts
 from console.model.observation import PLATFORM, Observation
 from console.model.scratch import MAX_STORES, ScratchSpec
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import build_row
+from console.monitor.detect.detection import Detection
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import build_row
 from console.platforms.docker import scratch_host
 from console.platforms.docker.engine import EngineEndpoint, EngineError, parse_container
 from console.platforms.docker.faults import scale_out, shaping

@@ -30,7 +30,7 @@ from console.model.fault import (
 from console.model.lab_check import ForeignFault
 from console.model.observation import Reach
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace
 from tests.support.builders import build_pd_store

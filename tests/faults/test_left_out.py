@@ -14,7 +14,7 @@ from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.placement import PlacedStore, Placement
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import guess_role
 
 LOCAL = [InstanceFacts(n, n, n, guess_role(n), "lab", addresses=(n,)) for n in ("tikv0", "pd0", "tidb0")]

@@ -15,7 +15,7 @@ from console.faults import revert_procedure
 from console.faults.kind import Check
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionEvent, InjectionState, Outcome
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker import commands as lab_commands
 from console.platforms.docker.faults.drift import find_drift
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL

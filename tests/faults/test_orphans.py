@@ -16,7 +16,7 @@ import pytest
 from console.faults import helper_owner
 from console.faults.platform import Orphan, describe_sweep
 from console.model.fault import Injection
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.faults import helper, orphans

@@ -1,6 +1,6 @@
 """Test that a revert restores the target's own settings, and that no fault loosens or destroys them.
 
-These tests use the simulator. The files of the same name in tests/engine and tests/processes use a real kernel.
+These tests use the simulator. Those of the same name in tests/engine and tests/platforms/processes use a real kernel.
 """
 
 from __future__ import annotations

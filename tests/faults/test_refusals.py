@@ -21,7 +21,7 @@ from console.faults.pd_queries import PdQueries
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.placement import Placement, RegionPeers, RegionVoters
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.storage import audit
 from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick

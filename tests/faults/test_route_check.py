@@ -8,7 +8,7 @@ import pytest
 
 from console.faults import route_check
 from console.model.component import Role
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 
 def describe(name: str, role: Role, listener: socket.socket, **fields: object) -> InstanceFacts:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
 from console.model.cluster import Cluster, Store
 from console.model.component import Role
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

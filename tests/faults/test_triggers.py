@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.faults.kind import RevertUnderWayError
@@ -25,6 +24,7 @@ from console.model.crash import Crash, CrashLog
 from console.model.experiment import Status
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Target
 from console.model.fault_catalogue import FAULTS
+from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.platforms.docker.faults.scale_out import remove_helper
 from console.session.live import Session
 from console.sim.physics.panics import DAMAGED_LOG_ERROR, SYNC_ERROR

@@ -15,7 +15,6 @@ from unittest import mock
 
 import pytest
 
-from console.boundary.revert_priority import is_reverting
 from console.faults import revert_procedure
 from console.faults.kind import FaultKind, InjectionSpec, TargetGoneError
 from console.faults.lab import Lab
@@ -24,6 +23,7 @@ from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
 from console.storage import StorageError
 from console.storage.journal import Journal
+from console.util.revert_priority import is_reverting
 from console.util.structs import replace
 
 from .crash_cases import TARGET_BY_ROLE

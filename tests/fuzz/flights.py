@@ -12,12 +12,12 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from console.diagnose.llm.bundle import build_bundle
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.health.cluster_level import evaluate_level
 from console.model.measures import ALL_MEASURES
 from console.model.observation import LAB, Observation
-from console.observe.record import read_record
+from console.monitor.diagnose.llm.bundle import build_bundle
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.record import read_record
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 from console.util.safe_output import clean_structure

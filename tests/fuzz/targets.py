@@ -19,16 +19,6 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from console.application.output import ProgramOutput
-from console.boundary import caps, json_text
-from console.boundary.http_parser import MAX_HEADERS, DisconnectedError, MalformedResponseError, ResponseParser
-from console.boundary.log_stream import LogStream
-from console.boundary.signed_request import ForbiddenError
-from console.boundary.toml_text import decode_toml
-from console.consistency.history import History
-from console.consistency.history_text import HistoryError
-from console.diagnose.llm.answer import parse_answer
-from console.diagnose.llm.message import DiagnosisError, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
 from console.extras.advisor.checks.log_text import summarize_log
@@ -38,11 +28,13 @@ from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
 from console.model.scratch import ScratchSpecError, convert_config
-from console.observe.pd import LOCAL_POLLS, SLOW_POLLS, SQL_POLL, STORE_POLLS, VIEW_POLLS, reduce_response
-from console.observe.record import RecordError, read_record
-from console.observe.tidb_metrics import reduce_sql_metrics
-from console.observe.tikv_metrics import reduce_metrics
-from console.observe.ycsb import LogThinner
+from console.monitor.diagnose.llm.answer import parse_answer
+from console.monitor.diagnose.llm.message import DiagnosisError, Message
+from console.monitor.observe.pd import LOCAL_POLLS, SLOW_POLLS, SQL_POLL, STORE_POLLS, VIEW_POLLS, reduce_response
+from console.monitor.observe.record import RecordError, read_record
+from console.monitor.observe.tidb_metrics import reduce_sql_metrics
+from console.monitor.observe.tikv_metrics import reduce_metrics
+from console.monitor.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.engine.project import name_components
 from console.platforms.docker.source import _trim_event, build_row, reduce_stats
@@ -59,14 +51,22 @@ from console.tikv import region_responses
 from console.tikv.crash_log import find_final_crash, find_logged_end
 from console.tikv.pd_client import decode_answer
 from console.tikv.pd_responses import ResponseError
+from console.util.http.http_parser import MAX_HEADERS, DisconnectedError, MalformedResponseError, ResponseParser
+from console.util.http.signed_request import ForbiddenError
+from console.util.input import caps, json_text
+from console.util.input.log_stream import LogStream
+from console.util.input.toml_text import decode_toml
 from console.util.safe_output import clean_line, strip_unprintable
+from console.workloads.app.output import ProgramOutput
+from console.workloads.consistency.history import History
+from console.workloads.consistency.history_text import HistoryError
 from tests.conftest import RECORDS
-from tests.consistency.histories import format_lines, generate_case
-from tests.diagnose.model_answers import KILL_BUNDLE, build_answer
 from tests.extras.converters.source_files import FILES_OF_OTHER_TOOLS
 from tests.extras.watch.chat.fake_chat import DISCORD_SETTINGS, FakeChat, sign_discord_request
 from tests.extras.watch.chat.fake_chat import build_interaction as slash_command
 from tests.extras.watch.github.payloads import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
+from tests.monitor.diagnose.model_answers import KILL_BUNDLE, build_answer
+from tests.workloads.consistency.histories import format_lines, generate_case
 
 from .flights import generate_flights, run_flight, shrink_flight
 from .hostile import change_structure, change_text, values

@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.lab import DockerLab
 from tests.engine import test_disk_error, test_held_fault
 from tests.faults import test_every_kind

@@ -15,7 +15,7 @@ import pytest
 
 from tests.faults.environment import STORES
 from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
-from tests.processes.conftest import write_meta
+from tests.platforms.processes.conftest import write_meta
 
 from .deployment import GAUGE, PD, Deployment, wait_until
 from .guest import Guest
@@ -24,7 +24,7 @@ from .guest_image import DEPLOY_USER
 HOST = "127.0.0.1"
 SERVERS = (PD, *STORES)
 PORT_COUNT = len(SERVERS) + len(STORES)
-_MOCK_SERVER = Path(__file__).parents[1] / "processes" / "standin.py"
+_MOCK_SERVER = Path(__file__).parents[1] / "platforms" / "processes" / "standin.py"
 _UNIT = f"""[Service]
 User={DEPLOY_USER}
 ExecStart=/bin/bash -c '{{script}}'

@@ -7,7 +7,7 @@ import pytest
 from console.model import database_time
 from console.model.sql_evidence import SqlEvidence, SqlSample
 from console.util.structs import replace
-from tests.detect.sql_rates import build_rates
+from tests.monitor.detect.sql_rates import build_rates
 
 READS = ("Select", 1000, 0.003)  # 3 sessions
 MIXED = build_rates(READS, ("Update", 50, 0.002), hung=0.5)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.cluster.fold import fold_all
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, list_reasons
 from console.model.health.health_problems import find_health_problems, list_notes
 from console.model.observation import Observation
+from console.monitor.state.fold import fold_all
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

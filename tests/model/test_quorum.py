@@ -13,7 +13,6 @@ from itertools import combinations
 
 import pytest
 
-from console.cluster.fold import fold_all
 from console.model.cluster import Cluster, Contact, Instance, Probe, Store
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
@@ -28,6 +27,7 @@ from console.model.health.quorum import (
 )
 from console.model.observation import Observation, Reach
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.monitor.state.fold import fold_all
 from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace
 from tests.faults.containers import build_container

@@ -10,11 +10,9 @@ from random import Random
 
 import pytest
 
-from console.cluster.fold import fold, fold_all
 from console.extras.watch.alerts.alert import Phase
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
-from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, Instance, Probe, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
@@ -25,7 +23,9 @@ from console.model.observation import DOCKER, Observation, Reach
 from console.model.placement import Placement
 from console.model.reads import READER
 from console.model.view import Mode, View
-from console.observe.record import read_record
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.observe.record import read_record
+from console.monitor.state.fold import fold, fold_all
 from console.sim.evaluate.eval_case import build_control
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from console.observe.record import FlightRecord, read_record
+from console.monitor.observe.record import FlightRecord, read_record
 from console.reports.incident_report import (
     NotRecordedError,
     build_incident_report,

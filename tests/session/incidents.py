@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 
 WALL_OFFSET = 10_000.0
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Ambiguity, Diagnosis
 from console.model.incident import Incident
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.session.deciding_tests import MIN_AMBIGUITY_S, DecidingTestSchedule
 
 CONTRADICTION = ("loss of tikv1", "latency of tikv1")

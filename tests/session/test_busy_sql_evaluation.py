@@ -12,8 +12,8 @@ import pytest
 from console.session.simulation import sql_evaluation
 from console.sim.evaluate.sql_outages import SQL_OUTAGES
 from console.sim.wire.tidb import TidbStatusPort
-from tests.detect.busy_tidb import JOBS, LATENCY_S, draw_poisson
-from tests.detect.sql_metrics import GAUGES
+from tests.monitor.detect.busy_tidb import JOBS, LATENCY_S, draw_poisson
+from tests.monitor.detect.sql_metrics import GAUGES
 
 CLIENT_QPS = 20
 SERIES = {

@@ -16,7 +16,7 @@ from aiohttp.test_utils import TestServer
 from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.model.component import Role
 from console.model.platform import OpenError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session

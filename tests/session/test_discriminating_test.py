@@ -9,7 +9,7 @@ import pytest
 from console.model.cluster import Cluster, Store, StoreMetrics
 from console.model.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
-from console.observe.addresses import ComponentAddresses
+from console.monitor.observe.addresses import ComponentAddresses
 from console.session.deciding_tests import PORT_REQUESTS, run_deciding_test
 
 

@@ -18,13 +18,13 @@ import pytest
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
-from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
-from console.observe.clock import Clock
-from console.observe.record import read_record
+from console.monitor.impact.measurement import ImpactLog
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
 from console.session.diagnoser import Diagnoser
 from console.session.flight_recorder import Recording

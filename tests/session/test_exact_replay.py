@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.fault import InjectionRequest
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.reports.incident_report import evaluate_record
 from console.session.flight_recorder import Recording
 from console.session.resources import SessionResources

@@ -10,9 +10,6 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.fault_outcome import build_outcome
-from console.impact.measurement import ImpactLog
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
 from console.model.component import Role
@@ -26,6 +23,9 @@ from console.model.observation import CONSOLE, Observation
 from console.model.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.fault_outcome import build_outcome
+from console.monitor.impact.measurement import ImpactLog
 from console.session.game_master import hide_injection
 from console.session.records.events import describe_result, list_record_events
 from console.session.records.rendering import apply_records

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from console.model.observation import Observation
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.session.flight_recorder import Recording
 from tests.util.secret_shapes import PASSWORD_TEXTS
 

@@ -19,7 +19,7 @@ from console.cli.common import run_session
 from console.model.exit_codes import ExitCode
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.session import load_tool_controller
 from console.session.live import Session
 from console.session.options import Options

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from console.model.observation import Observation
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.session import instance_details
 from console.session.factory import open_session

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.impact.cluster_status import build_cluster_status
 from console.model.fault import InjectionRequest
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status
 
 pytestmark = pytest.mark.thorough
 

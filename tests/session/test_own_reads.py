@@ -17,9 +17,9 @@ from console.settings import ObserveSettings, Settings
 from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
 from console.sim.physics.world import World
 from console.sim.server import SimServer
-from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
-from tests.kubernetes.settings import build_settings
-from tests.observe.conftest import pki  # noqa: F401  (a fixture)
+from tests.monitor.observe.conftest import pki  # noqa: F401  (a fixture)
+from tests.platforms.kubernetes.conftest import ADDRESS, TIMEOUT_S
+from tests.platforms.kubernetes.settings import build_settings
 from tests.support.pki import build_server_context
 
 from .read_probe_session import run_session

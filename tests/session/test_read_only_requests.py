@@ -19,7 +19,7 @@ from console.sim.evaluate.sql_outages import OutsideClient
 from console.sim.server import SimServer
 from console.tidb.sql_inspection import inspect_sessions
 from console.util.virtual_time import run_in_virtual_time
-from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
+from tests.platforms.kubernetes.conftest import ADDRESS, TIMEOUT_S
 
 from .read_probe_session import run_session
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from console.model.observation import Observation
-from console.observe import record
-from console.observe.record import RecordWriter, list_parts, read_record
+from console.monitor.observe import record
+from console.monitor.observe.record import RecordWriter, list_parts, read_record
 from console.session import flight_recorder
 from console.session.flight_recorder import Recording, compress_ended_records, lock_record, remove_old_records
 from console.settings import RecordSettings

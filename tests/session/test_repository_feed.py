@@ -9,9 +9,9 @@ from typing import cast
 
 import pytest
 
-from console.diagnose.llm.bundle import build_bundle
 from console.model.cluster import Cluster
 from console.model.session_events import Noted, RepositoryEvent, SessionEvent
+from console.monitor.diagnose.llm.bundle import build_bundle
 from console.session.resources import SessionResources
 from console.session.watch_feeds import RepositoryFeed
 from console.storage import Database, watch_news

@@ -30,7 +30,7 @@ from console.model.session_events import (
     SessionEvent,
 )
 from console.model.vocabulary import Symptom
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.session.flight_recorder import Recording
 from console.session.sinks import IncidentChanges, LogSink, RecordSink, Sinks
 from console.util.structs import replace

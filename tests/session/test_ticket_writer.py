@@ -19,9 +19,6 @@ from typing import Any, cast
 
 import pytest
 
-from console.diagnose.llm.bundle import build_bundle
-from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
@@ -32,6 +29,9 @@ from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, 
 from console.model.ticket import Ticket, TicketState, identify_cause
 from console.model.view import Mode
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.diagnose.llm.bundle import build_bundle
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.measurement import ImpactLog
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_writer
 from console.session.records.impact import align_ended_incidents

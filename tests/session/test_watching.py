@@ -15,7 +15,7 @@ import pytest
 from console.session.options import Options
 from console.sim.physics.pd.member import CLIENT_PORT
 from console.sim.server import SimServer
-from tests.kubernetes.conftest import TIMEOUT_S
+from tests.platforms.kubernetes.conftest import TIMEOUT_S
 from tests.sim.wires import wait_until
 
 from .read_probe_session import run_session

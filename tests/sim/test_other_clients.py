@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.observe.tikv_metrics import reduce_metrics
+from console.monitor.observe.tikv_metrics import reduce_metrics
 from console.sim.physics.world import World
 from console.sim.wire.tikv.metrics import render_tikv_metrics
 

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from console.model.consistency import CheckRequest, Verdict
-from console.observe.tidb_metrics import reduce_sql_metrics
+from console.monitor.observe.tidb_metrics import reduce_sql_metrics
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec

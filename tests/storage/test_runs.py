@@ -14,7 +14,7 @@ from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 from console.model.experiment_titles import _TITLES_BY_FORMER_TITLE, resolve_title
 from console.storage import Database, runs
-from console.trials.app.faults import APPLICATION_FAULTS
+from console.suites.app.faults import APPLICATION_FAULTS
 
 FORMER_TITLE = "N-1: one store is removed"  # domain-n-1, now "N-1: single store failure"
 

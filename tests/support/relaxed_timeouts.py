@@ -17,7 +17,7 @@ from console.cli.main import run
 from console.extras.drills import task_watch
 from console.faults import guard
 from console.model.health import cluster_level
-from console.observe import held_connection
+from console.monitor.observe import held_connection
 
 MODULE_NAME = __name__ if __name__ != "__main__" else "tests.support.relaxed_timeouts"
 TIMEOUT_FACTOR = 4  # timeout multiplier

@@ -11,8 +11,8 @@ from unittest.mock import AsyncMock, Mock
 import aiomysql
 import pytest
 
-from console.impact.sql_text import describe_statement
 from console.model.sql_evidence import ConnectResult, InspectionTopic
+from console.monitor.impact.sql_text import describe_statement
 from console.settings import SqlSettings
 from console.tidb import sql_access, sql_inspection
 from console.tidb.login_history import LoginHistory

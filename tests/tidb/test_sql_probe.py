@@ -12,7 +12,7 @@ import pytest
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.session.application_sql import build_sql_probe
 from console.settings import ApplicationSettings, SqlSettings
 from console.tidb.sql_probe import SqlProbe

@@ -14,7 +14,6 @@ import random
 
 import pytest
 
-from console.boundary import caps
 from console.model.crash import Shutdown
 from console.tikv.crash_log import (
     MAX_EXCERPT_WIDTH,
@@ -24,6 +23,7 @@ from console.tikv.crash_log import (
     read_logged_end,
     select_logged_since,
 )
+from console.util.input import caps
 
 from .crash_logs import GO_PANIC, GO_WORDS, SAMPLES, SNAPSHOT_PANIC, SNAPSHOT_WORDS
 

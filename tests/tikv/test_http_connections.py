@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 import pytest_asyncio
 
-from console.boundary import http_body
-from console.boundary.caps import PD_RESPONSE
-from console.boundary.http_client import HttpError
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
+from console.util.http import http_body
+from console.util.http.http_client import HttpError
+from console.util.input.caps import PD_RESPONSE
 
 COMPLETE_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 request_heads: list[bytes] = []  # the request line and headers of each request in this test

@@ -5,9 +5,9 @@ import contextlib
 
 import pytest
 
-from console.boundary.http_client import HttpError
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
+from console.util.http.http_client import HttpError
 
 DEADLINE_S = 20.0
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"

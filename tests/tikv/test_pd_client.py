@@ -7,8 +7,8 @@ import json
 
 import pytest
 
-from console.boundary.caps import PD_RESPONSE
 from console.tikv.pd_client import PdClient, discover_members, use_fixed_members
+from console.util.input.caps import PD_RESPONSE
 
 from .http_server import Handler, build_http_response, serve_handler
 

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
 from console.model.observation import YCSB, Observation
+from console.monitor.state.fold import fold_all
 from console.tikv.ycsb_output import SummaryRow, is_decoration, parse_rows, strip_line
 
 PLAIN_ROW = (

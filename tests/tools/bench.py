@@ -152,11 +152,11 @@ def _measure_cluster_tests(env: dict[str, str]) -> dict[str, Any]:
 
 def _measure_code() -> dict[str, Any]:
     """Time the diagnosis pipeline per observation, and the processing of a PD response with 1,000 stores."""
-    from console.cluster import fold
-    from console.diagnose.pipeline import DiagnosisPipeline
     from console.model.cluster import Cluster
     from console.model.observation import Observation
-    from console.observe.record import read_record
+    from console.monitor.diagnose.pipeline import DiagnosisPipeline
+    from console.monitor.observe.record import read_record
+    from console.monitor.state import fold
 
     observations = read_record(Path("tests/records/kill_store_leader.jsonl.gz")).observations
     watch = DiagnosisPipeline(sparse=True)

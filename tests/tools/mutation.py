@@ -56,13 +56,15 @@ AREAS = {
         "faults/test_unapplied.py faults/test_down_time.py faults/test_slow_store_eviction.py",
     ),
     "verdict": (
-        "trials/checks.py trials/*/checks.py trials/app/recovery.py",
-        "trials/cluster/test_check*.py trials/cluster/test_conditions.py trials/cluster/test_hung_requests.py "
-        "trials/*/test_*verdict*.py trials/app/test_error_rate.py trials/app/test_verify.py",
+        "suites/checks.py suites/*/checks.py suites/app/recovery.py",
+        "suites/cluster/test_check*.py suites/cluster/test_conditions.py suites/cluster/test_hung_requests.py "
+        "suites/*/test_*verdict*.py suites/app/test_error_rate.py suites/app/test_verify.py",
     ),
     "sql": (
-        "detect/sql_rules.py detect/sql_baseline.py detect/detectors/sql.py model/database_time.py",
-        "detect/test_sql_rule*.py detect/test_sql_baseline.py diagnose/test_sql_outages.py model/test_database_time.py",
+        "monitor/detect/sql_rules.py monitor/detect/sql_baseline.py monitor/detect/detectors/sql.py "
+        "model/database_time.py",
+        "monitor/detect/test_sql_rule*.py monitor/detect/test_sql_baseline.py monitor/diagnose/test_sql_outages.py "
+        "model/test_database_time.py",
     ),
 }
 

@@ -14,7 +14,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.model.consistency import CheckRequest
 from console.model.fault import InjectionRequest
 from console.model.view import View
-from console.observe.record import FlightRecord, read_record
+from console.monitor.observe.record import FlightRecord, read_record
 from console.session.flight_recorder import Recording
 from console.session.resources import SessionResources
 from console.sim.physics.kernel.kernel import ClusterSpec

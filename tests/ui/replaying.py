@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.view import View
-from console.observe.record import FlightRecord
+from console.monitor.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
 
 

@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.impact.measurement import ImpactLog
 from console.model.cluster import Cluster, TrafficSample, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Incident
 from console.model.view import ChartMark
+from console.monitor.impact.measurement import ImpactLog
 from console.ui.panes.check_line import draw_check_legend, draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.terminal.plain_characters import make_plain

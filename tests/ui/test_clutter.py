@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from console.impact.impact_text import describe_impact, summarize_impact
 from console.model.client_impact import TrafficHistory
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
+from console.monitor.impact.impact_text import describe_impact, summarize_impact
 from console.ui.panes.shown_diagnosis import find_open_diagnosis, list_shown_hypotheses
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import list_timings

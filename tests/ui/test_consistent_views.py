@@ -20,7 +20,7 @@ from console.model.fault import InjectionState
 from console.model.fault_catalogue import FAULTS
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.view import View
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable
 from console.ui.panes.timer import format_detection_time

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.impact.cluster_status import Impact, build_cluster_status, evaluate_shown_regions
 from console.model.builtin_load import LoadRequest
 from console.model.fault import InjectionRequest
 from console.model.health.component_status import RECOVERING
+from console.monitor.impact.cluster_status import Impact, build_cluster_status, evaluate_shown_regions
 from console.sim.physics.kernel.kernel import ClusterSpec
 
 from .playing import play

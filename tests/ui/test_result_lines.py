@@ -14,8 +14,8 @@ from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import INLINE_COMMAND, Advice
 from console.storage.checklists import read_checklist
-from console.trials.checklist import add_hang, limit_rerun_to_failures
-from console.trials.shell_options import ShellOptions
+from console.suites.checklist import add_hang, limit_rerun_to_failures
+from console.suites.shell_options import ShellOptions
 from console.ui.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
 from console.ui.result_table import draw_rows
 from console.ui.result_text import draw_for_terminal, write_result

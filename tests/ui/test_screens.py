@@ -14,11 +14,11 @@ import re
 import pytest
 from textual.css.query import NoMatches
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, SourceHealth
 from console.model.incident import DetectionSource, Finding
 from console.model.view import ComponentDetails
 from console.model.vocabulary import Symptom
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.ui.formatting import format_seconds
 from console.ui.panes.timer import list_shown_records
 from console.ui.screens.dashboard import Dashboard

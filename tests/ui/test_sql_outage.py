@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.ambiguity import compare_diagnoses
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.component import Role
 from console.model.diagnosis import Diagnosis
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
@@ -15,6 +13,8 @@ from console.model.sql_causes import Layer, SqlCause, SqlExplanation
 from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
 from console.model.view import View
 from console.model.vocabulary import Symptom
+from console.monitor.diagnose.ambiguity import compare_diagnoses
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.session.records.milestones import build_observed_record
 from console.ui.cluster_map.endpoint import describe_endpoint
 from console.ui.panes.timer import describe_client_impact

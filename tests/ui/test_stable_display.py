@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.health.cluster_level import Level
 from console.model.view import Playback, View
-from console.observe.record import read_record
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.observe.record import read_record
 from console.ui.last_known import LastKnownState, StaleView
 from console.ui.panes.base import Pane
 from console.ui.styled_text import get_plain_text

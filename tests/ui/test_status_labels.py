@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import pytest
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level
 from console.model.view import DrillSheet, Mode
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.ui.status_labels import (
     choose_console_word,
     find_stalest_source,

@@ -3,7 +3,7 @@
 A displayed latency changes when the median of the last 9 samples differs from it by more than both 2ms and 2x.
 """
 
-from console.impact.impact_text import round_rate
+from console.monitor.impact.impact_text import round_rate
 from console.ui.formatting import ROUND_TRIP_NOISE, SteadyFigures
 
 METRIC = ("tikv0",)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.impact.cluster_status import build_cluster_status
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.ui.panes.faults import list_shown_injections
 
 from .playing import play

@@ -6,10 +6,10 @@ import re
 
 import pytest
 
-from console.impact.cluster_status import build_cluster_status
-from console.impact.fault_outcome import build_outcome
 from console.model.fault_record import FaultRecord
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.impact.fault_outcome import build_outcome
 from console.ui.closing_card import ClosingCard
 from console.ui.panes.timer import list_later_timings, list_timings
 from console.ui.result_export import format_markdown

@@ -8,16 +8,16 @@ import pytest
 
 import console
 from console.model.tasks import Task
-from console.trials.checklist import create_checklist
-from console.trials.cluster.lifecycle import finish_test
-from console.trials.cluster.results import ClusterReport
+from console.suites.checklist import create_checklist
+from console.suites.cluster.lifecycle import finish_test
+from console.suites.cluster.results import ClusterReport
 from console.util.data_folder import claim_path
 from console.util.structs import replace
 
 # These add a random ID, or create their files exclusively.
 UNIQUE_BY_OTHER_MEANS = {
     "cli/backup.py",
-    "consistency/config.py",
+    "workloads/consistency/config.py",
     "experiments/runs/experiment.py",
     "extras/assessment/asked_world.py",
     "session/flight_recorder.py",

@@ -42,5 +42,5 @@ def test_source_never_calls_str_isdigit() -> None:
         for line in path.read_text().splitlines()
         if re.search(r"\.is(digit|numeric)\(\)", line)
     ]
-    allowed = ("observe/probe.py", "util/secret_names.py")  # One checks bytes, and the other never calls `int`.
+    allowed = ("monitor/observe/probe.py", "util/secret_names.py")  # One checks bytes, and the other never calls `int`.
     assert [line for line in calls if not line.startswith(allowed)] == []

@@ -11,7 +11,7 @@ from typing import IO, Any, Literal
 
 from msgspec import Struct
 
-from console.boundary import caps, json_text
+from console.util.input import caps, json_text
 
 Code = Literal["o", "m"]  # Terminal output or a marker.
 TIME_DIGITS = 3

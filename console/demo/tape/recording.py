@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from console.demo.script import Script
 from console.model.view import View
-from console.observe.record import FlightRecord
+from console.monitor.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
 from console.util.structs import replace
 

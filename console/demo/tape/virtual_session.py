@@ -13,13 +13,13 @@ from typing import cast
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.model.application import SIMULATED_SCHEME
 from console.model.view import Chapter, Mode, View
-from console.observe.plan import Plan
-from console.observe.supervised_source import run_concurrently
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.plan import Plan
+from console.monitor.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.session.options import SIMULATED_STORES
 from console.session.resources import SessionResources

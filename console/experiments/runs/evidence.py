@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.reports.finding_archive import Evidence
 from console.tikv.address import LOCAL_HEADERS, PD_API
 from console.tikv.names import find_role
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 LOG_LINES = 2000

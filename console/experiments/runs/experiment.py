@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.detect.crashes import ExpectedExit
 from console.experiments import chaoslib_runner
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
@@ -44,7 +43,8 @@ from console.model.run_values import RunEvent
 from console.model.scratch import ServerSetting
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
-from console.observe.instance_facts import ENVIRONMENT_LABEL
+from console.monitor.detect.crashes import ExpectedExit
+from console.monitor.observe.instance_facts import ENVIRONMENT_LABEL
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_report import build_report
 from console.storage import Database, audit, runs, started_runs

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from console.model.experiment import Run
-from console.observe.record import RecordError, list_parts, read_lines
+from console.monitor.observe.record import RecordError, list_parts, read_lines
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.util.data_folder import make_private_folder

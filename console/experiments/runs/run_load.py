@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from console.cluster.builtin_load import has_client, is_serving_load
 from console.experiments.baseline_phase import MAX_WARM_UP_S
 from console.faults.builtin_load import BUILTIN_LOAD_KINDS, read_builtin_load
-from console.impact.thresholds import STEADY_S
 from console.model.builtin_load import LoadRequest
 from console.model.cluster import Cluster
 from console.model.experiment import Experiment
 from console.model.fault import Refusal
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
+from console.monitor.impact.thresholds import STEADY_S
+from console.monitor.state.builtin_load import has_client, is_serving_load
 from console.session.live import Session
 from console.session.load_tool_controller import LoadToolController, LoadToolError
 

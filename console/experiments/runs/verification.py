@@ -12,18 +12,18 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary import caps, json_text, text_file
 from console.faults.lab import Lab
 from console.faults.platform import get_platform
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import Database, audit, started_runs
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
+from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 
 REPORT_FILES = ("report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg")

@@ -9,15 +9,15 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 
-from console.boundary.text_file import has_file
-from console.diagnose.llm.message import TokenUsage
-from console.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
-from console.diagnose.llm.prompt import Looker
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
+from console.monitor.diagnose.llm.message import TokenUsage
+from console.monitor.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
+from console.monitor.diagnose.llm.prompt import Looker
 from console.settings import Settings
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
 from console.util.formatting import find_nearest
+from console.util.input.text_file import has_file
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

@@ -28,7 +28,6 @@ from console.cli.common import (
 from console.cli.observation import wait_until_observed
 from console.cli.option_groups import ClusterArgs
 from console.cli.option_types import FREE_TEXT, UserPath
-from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
 from console.extras.advisor.live_facts import PERCENTILE_WORDS
@@ -40,6 +39,7 @@ from console.model.health.cluster_level import count_well
 from console.model.measures import measure_stores_p99_ms
 from console.model.session_api import AdvisorApi
 from console.model.view import View
+from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import StorageError

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from console.boundary import caps, toml_text
 from console.util.formatting import pluralize
+from console.util.input import caps, toml_text
 
 from . import code_index, manual_pages
 from .capacity_facts import describe_redundancy
@@ -33,8 +33,10 @@ CLUSTER_DESIGN = (
 MAX_PACKAGES = 2
 MAX_MODULES = 4  # per package
 PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
-_PACKAGE_ROW = re.compile(r"`console/((?:extras/)?\w+)(?:/|\.py)`: ")
-_PACKAGE_IMPORT = re.compile(r"^\s*(?:from|import) console\.((?:extras\.)?\w+)", re.MULTILINE)
+PACKAGE_GROUPS = ("extras", "monitor", "workloads")  # each of their subpackages counts as a package
+_PACKAGE = rf"(?:(?:{'|'.join(PACKAGE_GROUPS)})[./])?\w+"
+_PACKAGE_ROW = re.compile(rf"`console/({_PACKAGE})(?:/|\.py)`: ")
+_PACKAGE_IMPORT = re.compile(rf"^\s*(?:from|import) console\.({_PACKAGE})", re.MULTILINE)
 # Generic words that do not help to identify a module.
 TASK_WORDS = frozenset((
     "add", "another", "build", "change", "create", "extend", "make", "new", "put", "support", "write", "instead", "use",
@@ -126,7 +128,7 @@ def _read_steps(kind: ChangeKind) -> str:
 
 def _list_named_packages(text: str) -> list[str]:
     """Return the packages whose files the text mentions, most frequent first."""
-    mentions = Counter(re.findall(r"`console/((?:extras/)?\w+)", text))
+    mentions = Counter(re.findall(rf"`console/({_PACKAGE})", text))
     return [package for package, _ in mentions.most_common() if package in _load_packages()]
 
 
@@ -152,7 +154,7 @@ def _load_packages() -> dict[str, code_index.Description]:
     packages = {}
     for row in rows:
         match = _PACKAGE_ROW.match(row)
-        if match and match[1] != "extras":  # extras are listed separately
+        if match and match[1] not in PACKAGE_GROUPS:
             packages[match[1]] = code_index.Description("", row)
     return packages
 
@@ -194,7 +196,7 @@ def _read_imports() -> dict[str, set[str]]:
         names = set[str]()
         for file in files:
             names.update(_PACKAGE_IMPORT.findall(file.read_text(encoding="utf-8")))
-        imports[package] = {name.replace(".", "/") for name in names} - {package, "extras"}
+        imports[package] = {name.replace(".", "/") for name in names} - {package, *PACKAGE_GROUPS}
     return imports
 
 

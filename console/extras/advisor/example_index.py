@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from console.boundary import caps, toml_text
+from console.util.input import caps, toml_text
 
 from .wording import STOP_WORDS, load_word_groups
 

@@ -10,12 +10,12 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
-from console.boundary import caps, json_text, text_file, toml_text, yaml_text
-from console.boundary.log_stream import LogStream
-from console.boundary.shapes import read_mapping
 from console.model.diagnosis import AttachedFile
-from console.observe.instance_facts import CONFIG_FILES_LABEL
+from console.monitor.observe.instance_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
+from console.util.input import caps, json_text, text_file, toml_text, yaml_text
+from console.util.input.log_stream import LogStream
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line, strip_unprintable
 from console.util.structs import replace
 

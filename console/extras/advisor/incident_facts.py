@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import Diagnosis, SuggestedAction
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.session_api import UnavailableError
+from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.util.formatting import format_utc_minute
 
 from .checks import log_text

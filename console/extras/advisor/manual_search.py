@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.boundary import caps, toml_text
+from console.util.input import caps, toml_text
 
 from .key_names import KEYS_PAGE, find_named_keys
 from .manual_pages import ManualSection, load_pages, split_lines, split_sections

@@ -9,11 +9,19 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
-from console.diagnose.llm.message import Chunk, DiagnosisError, Message, NarrativeText, Thinking, TokenUsage, ToolCall
-from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
-from console.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.model.diagnosis import Advice, DiagnosisStatus
+from console.monitor.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
+from console.monitor.diagnose.llm.message import (
+    Chunk,
+    DiagnosisError,
+    Message,
+    NarrativeText,
+    Thinking,
+    TokenUsage,
+    ToolCall,
+)
+from console.monitor.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
+from console.monitor.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.settings import DiagnoseSettings
 from console.storage.advice import Turn
 from console.util.formatting import pluralize

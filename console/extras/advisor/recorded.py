@@ -9,9 +9,9 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, text_file
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.util.formatting import find_nearest, format_utc_date
+from console.util.input import caps, text_file
 from console.util.structs import replace
 
 WORD_PERIOD_S = 0.02  # playback delay per word

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.diagnose.llm.prompt import Looker
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.fact import FactSources
 from console.model.session_api import SessionApi
 from console.model.view import View
+from console.monitor.diagnose.llm.prompt import Looker
 from console.session.run_reports import Reports
 from console.session.text_search import TextSearch
 from console.session.tickets import Tickets

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from console.boundary import caps, toml_text
 from console.model.view import View
 from console.model.vocabulary import FaultType
+from console.util.input import caps, toml_text
 from console.util.safe_output import clean_line
 
 MAX_QUESTION_LENGTH = 2000  # characters

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps, toml_text
+from console.util.input import caps, toml_text
 from console.util.structs import replace
 
 QUESTION_FOLDER = Path(__file__).parent / "questions"

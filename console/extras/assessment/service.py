@@ -6,10 +6,10 @@ import asyncio
 import os
 import sys
 
-from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
+from console.monitor.diagnose.signatures import load_signatures
 from console.session.lookups import StartTask
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from console.boundary.shapes import read_list
 from console.model.component import Role
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.vocabulary import FaultType
+from console.util.input.shapes import read_list
 from console.util.quantity import parse_quantity
 from console.util.structs import replace
 

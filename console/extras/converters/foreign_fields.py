@@ -10,8 +10,8 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from console.boundary.shapes import read_list, read_mapping
 from console.experiments.parser import FileDocument
+from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 

@@ -11,7 +11,6 @@ from typing import Any
 
 import yaml
 
-from console.boundary.shapes import read_mapping
 from console.experiments import parser
 from console.experiments.file_format import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 from console.experiments.parser import (
@@ -26,6 +25,7 @@ from console.experiments.parser import (
     list_proxies,
 )
 from console.model.experiment import MAX_DURATION_S
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .chaos_mesh import convert_chaos_mesh

@@ -8,8 +8,8 @@ from typing import Literal
 
 import msgspec
 
-from console.boundary import caps, toml_text
 from console.model.vocabulary import FaultType
+from console.util.input import caps, toml_text
 from console.util.structs import replace
 
 DRILL_FOLDER = Path(__file__).parent / "files"

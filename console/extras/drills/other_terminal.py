@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from console.boundary import caps, text_file
 from console.model.view import DrillSheet
 from console.util.data_folder import make_private_folder
+from console.util.input import caps, text_file
 
 if TYPE_CHECKING:
     from .drill_attempt import DrillAttempt

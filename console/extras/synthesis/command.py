@@ -9,22 +9,22 @@ from typing import NamedTuple
 import click
 from msgspec import Struct
 
-from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
 from console.cli.help_text import CommandGroup
 from console.cli.option_groups import Callback, add_options, group_options
 from console.cli.option_types import FREE_TEXT, UserPath
-from console.diagnose.llm.message import DiagnosisError
-from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
 from console.extras.synthesis.claim import Claim, Contradiction
 from console.extras.synthesis.decision_graph import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
+from console.monitor.diagnose.llm.message import DiagnosisError
+from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.settings import load_settings
 from console.storage import Database, runs
 from console.util.formatting import pluralize
+from console.util.input import caps, text_file
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 from console.util.structs import replace

@@ -11,9 +11,9 @@ from secrets import token_hex
 
 import msgspec
 
-from console.diagnose.llm.message import DiagnosisError
-from console.diagnose.llm.model_client import ModelClient, ModelSettings
-from console.diagnose.llm.prompt import fence_text
+from console.monitor.diagnose.llm.message import DiagnosisError
+from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings
+from console.monitor.diagnose.llm.prompt import fence_text
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 

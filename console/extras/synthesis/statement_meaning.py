@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.boundary import caps, toml_text
+from console.util.input import caps, toml_text
 
 from .claim import Statement
 from .statement_figures import Figure, list_figures, list_unit_words

@@ -17,12 +17,12 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, to_builtins
 
-from console.boundary import caps, text_file, yaml_text
 from console.storage import Database
 from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.formatting import format_table_head, format_utc_date
+from console.util.input import caps, text_file, yaml_text
 from console.util.safe_output import clean_line, escape_markdown_cell
 from console.util.secrets import redact_secrets
 

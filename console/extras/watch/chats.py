@@ -12,7 +12,6 @@ import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from console.boundary.secret_reference import resolve_secret
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_trade_offs
 from console.model.diagnosis import Advice
@@ -25,6 +24,7 @@ from console.storage import StorageError
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_time
+from console.util.input.secret_reference import resolve_secret
 from console.util.own_process import describe_operator
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers

@@ -8,8 +8,6 @@ import time
 import click
 from msgspec import to_builtins
 
-from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.boundary.web_api import ApiError
 from console.cli.common import (
     CommandError,
     build_options,
@@ -33,6 +31,8 @@ from console.model.exit_codes import ExitCode
 from console.session.options import Options
 from console.settings import Settings
 from console.util.formatting import format_utc_minute, pluralize
+from console.util.http.web_api import ApiError
+from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_line
 
 

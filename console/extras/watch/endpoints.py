@@ -17,11 +17,11 @@ from pathlib import Path
 from aiohttp import web
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 
-from console.boundary import caps
-from console.boundary.signed_request import ForbiddenError, Reply
 from console.storage import StorageError, audit
 from console.storage.audit_rows import FORGED_ACTION
 from console.storage.database import open_database
+from console.util.http.signed_request import ForbiddenError, Reply
+from console.util.input import caps
 from console.util.safe_output import clean_line
 
 from .figures import MetricsCollector

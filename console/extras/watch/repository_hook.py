@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.boundary.web_api import ApiError
 from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.settings import GitHubSettings
 from console.storage import StorageError, audit, watch_news
 from console.storage.database import open_database
+from console.util.http.web_api import ApiError
+from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 

@@ -9,13 +9,13 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
 
-from console.boundary import caps
 from console.model.health.cluster_level import Level
 from console.model.platform import PlatformError
 from console.session.live import Session
 from console.settings import ScheduleSettings, Settings
 from console.storage import StorageError
 from console.storage.watch_news import UnsentAlert, write_unsent_alerts
+from console.util.input import caps
 
 from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
 from .alerts.other_causes import AuditAlerts, Escalation, ProblemAlerts

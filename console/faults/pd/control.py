@@ -7,7 +7,6 @@ from typing import Any, ClassVar
 
 from typing_extensions import TypedDict
 
-from console.boundary.shapes import read_mapping
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -25,9 +24,10 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 from console.tikv.pd_responses import build_temporary_limits_query, reduce_temporary_limits
+from console.util.input.shapes import read_mapping
 
 from . import admin as pd_admin
 

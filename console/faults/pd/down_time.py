@@ -11,7 +11,6 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from console.boundary.shapes import read_mapping
 from console.faults.kind import Check, SettingsUndo
 from console.faults.lab import Lab
 from console.faults.store_status import (
@@ -24,8 +23,9 @@ from console.faults.store_status import (
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.formatting import pluralize
+from console.util.input.shapes import read_mapping
 from console.util.quantity import parse_quantity
 
 from . import admin as pd_admin

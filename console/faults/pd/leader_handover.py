@@ -10,7 +10,7 @@ from console.faults.kind import Check, InjectionSpec, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from . import admin as pd_admin
 from .control import EVICT_SCHEDULER, list_evicted_stores, remove_scheduler

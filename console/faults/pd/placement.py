@@ -24,7 +24,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 from console.tikv.pd_responses import reduce_rules
 

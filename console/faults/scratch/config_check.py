@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import re
 
-from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, get_kind
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient
 from console.util.formatting import join_words
+from console.util.input.shapes import read_mapping
 
 from .host import ProgressListener, ScratchHost
 from .record import ScratchRecord

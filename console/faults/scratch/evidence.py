@@ -7,12 +7,12 @@ import contextlib
 import shlex
 from pathlib import Path
 
-from console.boundary import caps
-from console.boundary.text_file import read_file
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
+from console.util.input import caps
+from console.util.input.text_file import read_file
 from console.util.secrets import redact_secrets
 
 from .host import ScratchHost

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from console.model.fault import Availability
 from console.model.lab_sizing import MemoryBudget
 from console.model.scratch import ScratchSpec
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from ..lab import Lab
 from .record import ScratchRecord

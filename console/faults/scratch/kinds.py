@@ -13,7 +13,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.formatting import join_words
 
 from ..kind import (

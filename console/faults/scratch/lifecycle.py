@@ -8,10 +8,10 @@ from functools import partial
 
 from msgspec import Struct
 
-from console.boundary import caps
 from console.model.platform import PlatformError, list_platform_names
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, ServerSetting, get_kind
 from console.tikv.pd_client import PdClient, use_fixed_members
+from console.util.input import caps
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

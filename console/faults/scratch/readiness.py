@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.scratch import ScratchSpec
 from console.model.ycsb_keys import find_split_keys
 from console.tikv.address import split_address
@@ -18,6 +17,7 @@ from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
 from console.tikv.region_split import build_split_request
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .record import ScratchRecord

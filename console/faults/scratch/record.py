@@ -18,14 +18,14 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps
-from console.boundary.text_file import read_file
 from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec
-from console.observe.supervised_source import run_concurrently
+from console.monitor.observe.supervised_source import run_concurrently
 from console.settings import get_state_dir
 from console.util.data_folder import make_private_folder, refuse_link
+from console.util.input import caps
+from console.util.input.text_file import read_file
 
 SCRATCH_FOLDER = "scratch"  # relative to the data directory
 NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")

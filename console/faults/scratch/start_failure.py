@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from console.boundary import caps
 from console.model.crash import CrashLog
 from console.tikv.crash_log import find_crash_log, select_last_run
+from console.util.input import caps
 from console.util.safe_output import clean_line
 
 MAX_REASON_LENGTH = 500

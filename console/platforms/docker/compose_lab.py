@@ -8,8 +8,6 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
-from console.boundary import caps
-from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, build_options, close_session, start_session
 from console.cli.option_groups import ClusterArgs
 from console.faults.lab import read_loop_time
@@ -23,11 +21,13 @@ from console.model.lab_readiness import LabStage, LabWait, find_wait
 from console.model.lab_sizing import estimate_lab_memory, format_megabytes
 from console.model.platform import PlatformError
 from console.model.ycsb_keys import find_split_keys
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.session.live import Session
 from console.settings import get_state_dir
 from console.tikv.key_encoding import encode_key
 from console.tikv.pd_client import PdClient
+from console.util.input import caps
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from . import images, preflight

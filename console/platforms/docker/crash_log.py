@@ -6,11 +6,11 @@ import asyncio
 import math
 from datetime import datetime
 
-from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.command_line import read_flags
 from console.tikv.crash_log import find_logged_end, read_logged_end, select_logged_since
+from console.util.input import caps
 
 from .engine import Engine, EngineError, parse_container
 

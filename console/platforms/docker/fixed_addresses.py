@@ -13,10 +13,10 @@ from collections.abc import Mapping
 from ipaddress import IPv4Network
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.command_line import list_advertised_addresses
+from console.util.input.shapes import read_list, read_mapping
 
 from .engine import Engine, EngineError
 

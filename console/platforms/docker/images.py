@@ -9,10 +9,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from console.boundary.shapes import read_mapping
 from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_mapping
 from console.util.quantity import format_size
 from console.util.safe_output import clean_line
 

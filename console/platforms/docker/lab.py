@@ -14,8 +14,8 @@ from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
 from console.model.observation import name_engine_source
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.observe.instance_source import SourceSink
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_source import SourceSink
 from console.settings import Settings
 from console.tikv.address import name_by_address
 from console.tikv.tls import NO_TLS, TlsAccess

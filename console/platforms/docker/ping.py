@@ -19,9 +19,9 @@ from console.faults import helper_owner
 from console.faults.network_watch import NetworkWatch
 from console.model.component import Role
 from console.model.observation import DOCKER, NOTES_KIND, Observation
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.observe.pace import FULL_PACE_PROCESSES
-from console.observe.supervised_source import Tasks
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.pace import FULL_PACE_PROCESSES
+from console.monitor.observe.supervised_source import Tasks
 
 from .engine import EngineError
 from .engine.facts import read_ipv4_address

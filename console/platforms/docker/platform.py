@@ -18,7 +18,7 @@ from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.version_check import check_versions
 from console.model.platform import NoClusterError, OpenError, PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.tikv.tls import TlsError
 from console.util.structs import replace

@@ -8,12 +8,12 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from console.boundary.shapes import read_list
 from console.faults.scratch.start_failure import ServerExit
 from console.model.component import Role
 from console.model.lab_sizing import STORE_LIMIT_BYTES, TIDB_LIMIT_BYTES, MemoryBudget
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list
 from console.util.quantity import format_size, parse_size
 from console.util.safe_output import clean_line
 

@@ -10,7 +10,6 @@ import re
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
 from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
@@ -19,8 +18,15 @@ from console.model.domains import select_site_labels
 from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, HELPER_LABEL, ZONE_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import (
+    ALLOW_LABEL,
+    ENVIRONMENT_LABEL,
+    HELPER_LABEL,
+    ZONE_LABEL,
+    InstanceFacts,
+)
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
 
 from . import preflight, scratch_proxy

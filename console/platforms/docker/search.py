@@ -10,7 +10,7 @@ from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.platform import MEMBERS_MARK, EmptyPlatformError, NoClusterError, OpenError, PlatformError
-from console.observe.instance_facts import ALLOW_LABEL
+from console.monitor.observe.instance_facts import ALLOW_LABEL
 from console.settings import Settings
 from console.util.safe_output import clean_line
 

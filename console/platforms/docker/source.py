@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
-from console.observe.addresses import ComponentAddresses
-from console.observe.clock import Clock
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.observe.instance_source import build_row
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
-from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
+from console.monitor.observe.addresses import ComponentAddresses
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_source import build_row
+from console.monitor.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
+from console.monitor.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 
 from .engine import Engine, EngineError, parse_container
 from .engine.facts import PROJECT_LABEL

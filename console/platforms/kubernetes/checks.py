@@ -13,15 +13,15 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import InjectionSpec
 from console.faults.platform import DoctorCheck
 from console.faults.version_check import check_versions
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.platforms.kubernetes.pods import ZONE_LABEL, to_kube_label
 from console.tikv.command_line import read_flags
+from console.util.input.shapes import read_list, read_mapping
 
 from .faults.chaos_kinds import CHAOS_KINDS, ChaosFault
 from .faults.chaos_objects import FILTER_ANNOTATION, POD_RESOURCE_BY_KIND, RESOURCE_BY_KIND

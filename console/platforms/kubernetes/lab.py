@@ -12,8 +12,8 @@ from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
 from console.model.store_return import SERVING_STATES
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.observe.instance_source import SourceSink
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_source import SourceSink
 from console.settings import Settings
 from console.tikv.address import AddressBook
 from console.tikv.crash_log import read_logged_end

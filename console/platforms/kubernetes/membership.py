@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from console.model.component import SERVER_ROLES, Role
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 CLUSTER_ID_LABEL = "tidb.pingcap.com/cluster-id"  # PD's cluster ID, set by both versions of TiDB Operator
 

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
 from console.model.platform import KUBE_SCHEME, PlatformError, format_kube_address
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 from console.util.own_process import allow_files_for
 from console.util.structs import replace
 

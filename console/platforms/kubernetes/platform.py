@@ -6,7 +6,6 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from console.boundary.shapes import read_mapping
 from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.cluster_choice import build_choice_error, list_clusters
 from console.faults.kind import NOT_IN_SCRATCH, FaultKind, InjectionSpec
@@ -20,8 +19,9 @@ from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
+from console.util.input.shapes import read_mapping
 from console.util.installation import preload_modules
 
 from .api.client import KubeApi

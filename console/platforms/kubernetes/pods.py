@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 # Both versions of TiDB Operator set these two labels.

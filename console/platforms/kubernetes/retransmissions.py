@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import NamedTuple
 
-from console.boundary import caps
 from console.faults.network_watch import NetworkWatch
 from console.model.platform import PlatformError
 from console.model.vocabulary import Symptom
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
+from console.util.input import caps
 
 from .api.pod_tunnel import TUNNEL_PROTOCOL
 from .namespace import KubePods

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from console.faults.platform import DoctorCheck
 from console.model.component import VOTING_ROLES, Role, format_names
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from .api.pod_routes import Endpoint, describe_routes, probe_proxy, probe_tunnel
 from .namespace import KubePods

@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from console.boundary import caps, json_text
-from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.observation import KUBE
 from console.model.platform import PlatformError
-from console.observe.instance_source import ListPublisher, SourceSink
-from console.observe.supervised_source import supervise
+from console.monitor.observe.instance_source import ListPublisher, SourceSink
+from console.monitor.observe.supervised_source import supervise
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_mapping
 
 from .api.client import TOO_MANY_REQUESTS, read_refusal_body, wait_as_asked
 from .api.failures import read_status_message

@@ -17,7 +17,7 @@ from console.cli.common import (
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import SettingsError, load_settings
 from console.storage import audit
 from console.tikv.tls import TlsError

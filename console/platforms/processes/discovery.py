@@ -21,8 +21,6 @@ from typing import Any, NamedTuple
 import psutil
 from msgspec import Struct
 
-from console.boundary import caps
-from console.boundary.text_file import decode_text
 from console.model.component import SERVER_ROLES, Role
 from console.model.domains import LabelPairs
 from console.model.platform import PlatformError
@@ -30,6 +28,8 @@ from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
 from console.tikv.command_line import find_program_role, read_flags
 from console.util.formatting import pluralize
+from console.util.input import caps
+from console.util.input.text_file import decode_text
 from console.util.structs import replace
 
 from .process_settings import ProcessSettings, is_setuid, read_settings, read_user

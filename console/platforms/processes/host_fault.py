@@ -24,7 +24,7 @@ from console.faults.kind import (
 from console.faults.process import SignalUndo
 from console.model.fault import Availability
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from .lab import ProcessLab
 from .shell import LoginError, ScriptError, Shell

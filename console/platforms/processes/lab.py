@@ -17,20 +17,20 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, Self
 
-from console.boundary import caps
-from console.boundary.shapes import read_mapping
-from console.boundary.text_file import read_file
 from console.faults.kind import InjectionSpec
 from console.faults.lab import Lab, ProcessControl
 from console.faults.process import RestartPlan, SignalPlan, SignalUndo
 from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.observe.instance_source import SourceSink
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_source import SourceSink
 from console.settings import get_state_dir
 from console.tikv.address import split_address
 from console.util.finite_number import parse_int
+from console.util.input import caps
+from console.util.input.shapes import read_mapping
+from console.util.input.text_file import read_file
 from console.util.structs import replace
 
 from .control_groups import NO_LIMIT

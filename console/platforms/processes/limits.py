@@ -15,7 +15,7 @@ from console.faults.process import RestartPlan
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.safe_output import clean_line
 

@@ -22,10 +22,10 @@ from console.model.crash import SIGNAL_BASE, EndReason, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
 from console.model.platform import LOCAL_SCHEME, PlatformError
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import ListPublisher, SourceSink
-from console.observe.pace import Poll
-from console.observe.supervised_source import run_concurrently, supervise
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import ListPublisher, SourceSink
+from console.monitor.observe.pace import Poll
+from console.monitor.observe.supervised_source import run_concurrently, supervise
 from console.tikv.tls import TlsAccess
 from console.util.formatting import join_words
 from console.util.own_process import BEAT_S, calculate_beat_delay

@@ -17,10 +17,9 @@ from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
-from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.crash_log import (
     MAX_DYING_S,
     find_crash_log,
@@ -30,6 +29,7 @@ from console.tikv.crash_log import (
     select_last_run,
 )
 from console.util.finite_number import parse_int
+from console.util.input import caps
 from console.util.safe_output import clean_line
 
 from .discovery import ServerSpec

@@ -8,13 +8,13 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.health.health_problems import TOMBSTONE_STATE
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient, PdResponse, read_cluster_id
 from console.tikv.pd_responses import build_sql_servers_query, read_sql_addresses
 from console.tikv.tls import SPEAKS_TLS
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .discovery import ServerSpec, complete_address

@@ -21,7 +21,7 @@ from console.faults.kind import InjectionSpec, list_cut_off
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import split_address
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group

@@ -23,7 +23,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
 from .host_fault import HOST_NEEDS, HostFault, check_need, check_needs, require_same_process

@@ -19,10 +19,10 @@ from typing import NamedTuple
 
 import psutil
 
-from console.boundary import caps
 from console.model.crash import SIGNAL_BASE
 from console.tikv.crash_log import SHUTDOWN_PATTERN, START_MARK
 from console.util.finite_number import parse_int
+from console.util.input import caps
 
 from .discovery import LocalServer, ProcessId
 from .users import open_as

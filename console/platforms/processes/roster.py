@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from console.boundary import caps
-from console.boundary.text_file import read_file
+from console.util.input import caps
+from console.util.input.text_file import read_file
 from console.util.secrets import redact_secrets
 from console.util.structs import replace
 

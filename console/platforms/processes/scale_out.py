@@ -18,7 +18,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address, split_address
 from console.tikv.crash_log import find_crash_log
 from console.util.structs import replace

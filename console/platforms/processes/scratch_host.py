@@ -26,7 +26,7 @@ from console.model.fault import Availability
 from console.model.lab_sizing import MemoryBudget, estimate_lab_memory
 from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.quantity import format_size
 from console.util.safe_output import clean_line
 

@@ -13,7 +13,7 @@ from typing import Any
 from console.faults.scratch.record import ScratchRecord, get_lab_folder, read_record
 from console.model.component import Role
 from console.model.domains import select_site_labels
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.tls import NO_TLS
 
 from .discovery import LocalServer, ServerSpec

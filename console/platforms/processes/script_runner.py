@@ -8,9 +8,9 @@ import os
 import signal
 from collections.abc import Iterator
 
-from console.boundary import caps
-from console.boundary.revert_priority import is_reverting
 from console.util.child_input import write_input
+from console.util.input import caps
+from console.util.revert_priority import is_reverting
 
 ScriptResult = tuple[int, str, str]  # exit code, stdout, stderr
 

@@ -14,9 +14,9 @@ from shlex import quote
 import psutil
 from msgspec import Struct
 
-from console.boundary import caps
 from console.model.platform import PlatformError
 from console.tikv.command_line import read_flags
+from console.util.input import caps
 
 from .control_groups import Unit, find_unit
 from .process_settings import is_setuid, read_user

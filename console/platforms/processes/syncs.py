@@ -19,7 +19,7 @@ from console.faults.self_end import (
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from .host_fault import HostFault, HostUndo
 from .lab import ProcessLab

@@ -16,10 +16,10 @@ from console.faults.process import SignalPlan, SignalUndo
 from console.model.component import Role, natural_sort_key
 from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import ListPublisher, SourceSink
-from console.observe.pace import Poll
-from console.observe.supervised_source import HealthReporter, Tasks, supervise
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import ListPublisher, SourceSink
+from console.monitor.observe.pace import Poll
+from console.monitor.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
 from console.tikv.tls import TlsAccess, load_tls
 from console.util.structs import replace

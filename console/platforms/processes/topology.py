@@ -17,15 +17,15 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
-from console.boundary.text_file import read_file, read_text_file
-from console.boundary.yaml_text import decode_yaml
 from console.model.component import SERVER_ROLES, Role
 from console.model.domains import read_zone_label, select_site_labels
 from console.model.platform import PlatformError
 from console.tikv.address import join_address, split_address
 from console.util.finite_number import parse_int
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
+from console.util.input.text_file import read_file, read_text_file
+from console.util.input.yaml_text import decode_yaml
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 

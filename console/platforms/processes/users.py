@@ -18,8 +18,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
-from console.boundary import caps
 from console.model.platform import PlatformError
+from console.util.input import caps
 from console.util.safe_output import clean_line
 
 DEADLINE_S = 10.0

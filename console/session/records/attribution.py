@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Sequence
 
-from console.diagnose.pipeline import DiagnosedIncident
-from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
 from console.model.fault_record import FaultRecord
 from console.model.incident import Incident
 from console.model.vocabulary import FaultType, Trait
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.diagnose.rules import SURE_CONFIDENCE
 
 from .injected_fault import InjectedFault, list_affected_components
 

@@ -9,9 +9,6 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from console.impact.fault_outcome import name_side_effect
-from console.impact.impact_text import format_length
-from console.impact.thresholds import RECOVERED_SHARE
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
 from console.model.fault_record import FaultRecord
@@ -19,6 +16,9 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import DetectionSource, Finding
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.impact.fault_outcome import name_side_effect
+from console.monitor.impact.impact_text import format_length
+from console.monitor.impact.thresholds import RECOVERED_SHARE
 from console.util.formatting import format_duration, join_words, pluralize
 
 from .attribution import find_latest_end, list_components

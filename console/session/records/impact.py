@@ -6,18 +6,6 @@ import math
 from collections import defaultdict
 from collections.abc import Sequence
 
-from console.diagnose.narrative import diagnose
-from console.diagnose.pipeline import DiagnosedIncident
-from console.diagnose.sql.diagnosis import apply_explanation
-from console.impact.attribution import FaultSpan
-from console.impact.lag import (
-    find_cluster_return,
-    list_cluster_outages,
-)
-from console.impact.measurement import affects_clients
-from console.impact.thresholds import (
-    MAX_APP_SILENCE_S,
-)
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
 from console.model.component import Role
@@ -27,6 +15,18 @@ from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import DetectionSource, Incident
+from console.monitor.diagnose.narrative import diagnose
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.diagnose.sql.diagnosis import apply_explanation
+from console.monitor.impact.attribution import FaultSpan
+from console.monitor.impact.lag import (
+    find_cluster_return,
+    list_cluster_outages,
+)
+from console.monitor.impact.measurement import affects_clients
+from console.monitor.impact.thresholds import (
+    MAX_APP_SILENCE_S,
+)
 from console.util.structs import replace
 
 from .attribution import ONSET_TOLERANCE_S

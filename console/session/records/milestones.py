@@ -5,8 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from console.diagnose.pipeline import DiagnosedIncident
-from console.diagnose.signatures import load_signatures
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
@@ -15,6 +13,8 @@ from console.model.fault import HIDDEN_NAME
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import DetectionSource
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.diagnose.signatures import load_signatures
 from console.session.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
 from console.util.structs import replace

@@ -15,9 +15,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.attribution import FaultSpan, is_settled, summarize_faults
-from console.impact.measurement import ImpactLog
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster, RegionList
 from console.model.consistency import CHECKED_COMPONENT
@@ -28,6 +25,9 @@ from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.attribution import FaultSpan, is_settled, summarize_faults
+from console.monitor.impact.measurement import ImpactLog
 from console.session.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
 from console.util.structs import replace

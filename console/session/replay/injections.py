@@ -10,7 +10,7 @@ from msgspec import Struct
 from console.model.fault import DOMAIN, FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
-from console.observe.record_truth import RecordedInjection, list_injections
+from console.monitor.observe.record_truth import RecordedInjection, list_injections
 from console.session.game_master import hide_injection
 from console.session.sinks import ATTEMPT_KIND
 from console.util.safe_output import clean_line

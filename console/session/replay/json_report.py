@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable
 from statistics import median
 from typing import Any
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Workload
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.incident import DetectionSource
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultType
-from console.observe.record import FlightRecord
-from console.observe.record_truth import list_injections
+from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.observe.record import FlightRecord
+from console.monitor.observe.record_truth import list_injections
 from console.reports.incident_report import evaluate_record
 
 ALL_SOURCES = tuple(DetectionSource)

@@ -12,9 +12,6 @@ from typing import cast
 
 from msgspec import Struct
 
-from console.boundary.shapes import read_mapping
-from console.detect.detection import MAX_DETECTOR_WAIT_S
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.extras import load_extra
 from console.model.client_impact import ClientImpact
 from console.model.cluster import Cluster
@@ -27,10 +24,13 @@ from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
 from console.model.session_events import FaultRemoved, RevertBegun
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
-from console.observe.record import FlightRecord
+from console.monitor.detect.detection import MAX_DETECTOR_WAIT_S
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
+from console.monitor.observe.record import FlightRecord
 from console.session.records.rendering import apply_records, list_marks
 from console.session.records.tracker import FaultTracker
 from console.session.timeline import Timeline
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from ..lookups import Lookups

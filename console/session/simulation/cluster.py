@@ -20,7 +20,7 @@ from console.sim.sql_driver import SimulatedConnection, WorldRunner
 from console.util.structs import replace
 
 if TYPE_CHECKING:
-    from console.application.probes import Application
+    from console.workloads.app.probes import Application
 
 MAX_SQL_RATE = 20  # ops/s of the built-in workload, because each statement is simulated in the console's process
 

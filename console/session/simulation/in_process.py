@@ -8,15 +8,15 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
 from typing import Generic, TypeVar
 
-from console.builtin_load.config import LoadConfig
-from console.builtin_load.process import BuiltinLoadProcess
-from console.consistency.child import Work
-from console.consistency.config import CheckConfig, RunningClient
-from console.consistency.process import CheckProcess
 from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CLIENTS, CheckState
 from console.session.resources import SessionResources
 from console.util.structs import replace
+from console.workloads.builtin.config import LoadConfig
+from console.workloads.builtin.process import BuiltinLoadProcess
+from console.workloads.consistency.child import Work
+from console.workloads.consistency.config import CheckConfig, RunningClient
+from console.workloads.consistency.process import CheckProcess
 
 StateT = TypeVar("StateT", CheckState, BuiltinLoadState)
 # Every statement is simulated in the console's process, so a faster check would starve the workload on a busy host.

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from console.observe.supervised_source import run_concurrently
+from console.monitor.observe.supervised_source import run_concurrently
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import SIMULATED_SQL_SERVERS, Options

@@ -6,16 +6,16 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from console.builtin_load.config import LoadConfig
-from console.consistency.config import CheckConfig, RunningClient
 from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
-from console.observe.clock import Clock
-from console.observe.regions import RegionSource
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.regions import RegionSource
 from console.session.live import Session
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.physics.world import World
 from console.util.structs import replace
+from console.workloads.builtin.config import LoadConfig
+from console.workloads.consistency.config import CheckConfig, RunningClient
 
 from .cluster import connect_world
 from .world_lab import WorldLab

@@ -7,11 +7,6 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
-from console.builtin_load.config import LoadConfig
-from console.builtin_load.process import BuiltinLoadProcess
-from console.consistency.config import CheckConfig
-from console.consistency.oracles.checker import OracleClients
-from console.consistency.process import CheckProcess
 from console.faults.server_endpoint import open_member_endpoint
 from console.model.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
@@ -27,6 +22,11 @@ from console.storage import Database
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
 from console.util.structs import replace
+from console.workloads.builtin.config import LoadConfig
+from console.workloads.builtin.process import BuiltinLoadProcess
+from console.workloads.consistency.config import CheckConfig
+from console.workloads.consistency.oracles.checker import OracleClients
+from console.workloads.consistency.process import CheckProcess
 
 from .in_process import InProcessClient
 from .world_lab import WorldLab

@@ -13,7 +13,6 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
-from console.boundary.http_client import HttpError
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, build_undo, check_running
 from console.faults.lab import ASK_TIMEOUT_S, Lab
 from console.faults.platform import Platform, load_platform
@@ -21,8 +20,8 @@ from console.model.component import natural_sort_key
 from console.model.fault import Availability, Fault
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.clock import Clock
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.clock import Clock
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 from console.sim.evaluate.engine_view import read_container_facts
 from console.sim.evaluate.staged_changes import UnstageableError, throttle_disk
@@ -34,6 +33,7 @@ from console.sim.virtual_client import Outcome, VirtualClient
 from console.sim.wire.http import WireRequest
 from console.storage.labs import EMBEDDED_PREFIX
 from console.tikv.pd_client import PdClient
+from console.util.http.http_client import HttpError
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from console.diagnose.rules import Platt, calculate_log_odds
+from console.monitor.diagnose.rules import Platt, calculate_log_odds
 
 MAX_STEPS = 50
 FOLD_COUNT = 5

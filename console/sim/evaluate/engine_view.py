@@ -9,11 +9,11 @@ from typing import Any, Protocol
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.observation import DOCKER
-from console.observe.crash_log import build_crash_log
-from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import build_row
-from console.observe.pace import PERIODS, Pace, Poll
-from console.observe.ycsb import LogThinner
+from console.monitor.observe.crash_log import build_crash_log
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_source import build_row
+from console.monitor.observe.pace import PERIODS, Pace, Poll
+from console.monitor.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.source import reduce_stats
 from console.sim.physics.engine.containers import LogLine, SimContainer

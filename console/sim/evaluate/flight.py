@@ -7,10 +7,10 @@ from random import Random
 
 from msgspec import Struct
 
-from console.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
 

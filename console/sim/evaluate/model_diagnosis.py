@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
-from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.model.fault import Fault
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
+from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.util.structs import replace
 
 from .flight import FlightResult, ModeResult, Ranking

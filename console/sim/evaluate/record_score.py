@@ -19,10 +19,10 @@ from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from console.boundary import caps, text_file, toml_text
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.vocabulary import FaultType
-from console.observe.record_truth import RecordedInjection
+from console.monitor.observe.record_truth import RecordedInjection
+from console.util.input import caps, text_file, toml_text
 from console.util.structs import replace
 
 from .eval_report import format_excluded

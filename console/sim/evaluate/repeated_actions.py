@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.observe.pace import Pace
+from console.monitor.observe.pace import Pace
 from console.sim.physics.world import World
 
 MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll

@@ -17,13 +17,13 @@ from statistics import fmean, median
 
 from msgspec import Struct
 
-from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
-from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.cluster import TrafficSample
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.monitor.diagnose.rules import SURE_CONFIDENCE
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.tikv.names import WHOLE_PD

@@ -1,4 +1,4 @@
-"""Emits the observations that `console/observe` would produce for a simulated world, faster than real time.
+"""Emits the observations that `console/monitor/observe` would produce for a simulated world, faster than real time.
 
 Observation kinds, fields, periods and deadlines match the real sources. Requests go through `sim/virtual_client.py`
 instead of sockets. There are three styles: a normal session, a session with an idle operator, and the recorder
@@ -16,10 +16,10 @@ from msgspec import Struct
 
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.observation import CONSOLE, Observation
-from console.observe import pd, tidb_metrics, tikv_metrics
-from console.observe.held_connection import PROBE_WORK_S
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
-from console.observe.supervised_source import HEALTH_REPEAT_S
+from console.monitor.observe import pd, tidb_metrics, tikv_metrics
+from console.monitor.observe.held_connection import PROBE_WORK_S
+from console.monitor.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
+from console.monitor.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.sql.server import SQL_STATUS_PORT, TidbServer

@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary import caps, text_file, toml_text
 from console.model.incident import DetectionSource
 from console.model.vocabulary import FaultType
+from console.util.input import caps, text_file, toml_text
 
 SCENARIO_FOLDER = Path(__file__).parent
 STAGING_PLACES = ("live", "simulated", "neither")

@@ -18,7 +18,7 @@ import weakref
 from collections.abc import Callable
 from enum import StrEnum
 
-from console.boundary.signed_request import is_foreign_user
+from console.util.http.signed_request import is_foreign_user
 
 MAX_BACKLOG = 1024
 MAX_CONNECTIONS = 512

@@ -32,7 +32,7 @@ RequestHandler = Callable[[PortListener, web.BaseRequest], Awaitable[web.StreamR
 KEEPALIVE_S = 75.0
 HTTP2_PREFACE = b"PRI "
 PROBE_USER_AGENT = "chaos-console-probe"
-SIMULATED_PATH_HEADER = "X-Simulated-Path"  # read by `observe/tcp_info.py`
+SIMULATED_PATH_HEADER = "X-Simulated-Path"  # read by `monitor/observe/tcp_info.py`
 SUBNET_TRIES = 40
 PUBLISHED_HOST = "127.0.0.1"
 # `allow_files_for` budgets 4 files per store. Serving one takes 12: four ports, each with two sockets and a connection.

@@ -6,7 +6,6 @@ import math
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
-from console.impact.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
@@ -19,6 +18,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.locations import map_zones
 from console.model.view import View
 from console.model.vocabulary import FaultType
+from console.monitor.impact.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.source_labels import choose_status_glyph, choose_status_tone
 from console.ui.status_labels import IMPACT_TONES, LoadState, find_load_state

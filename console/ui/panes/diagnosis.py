@@ -6,8 +6,6 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple, cast
 
-from console.impact.cluster_status import Impact, build_cluster_status
-from console.impact.sql_text import describe_sql_activity
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -19,6 +17,8 @@ from console.model.diagnosis import (
 from console.model.fault import Injection, InjectionState
 from console.model.health.cluster_level import list_reasons
 from console.model.view import View
+from console.monitor.impact.cluster_status import Impact, build_cluster_status
+from console.monitor.impact.sql_text import describe_sql_activity
 from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, apply_keymap, build_bindings, find_key

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from console.impact.fault_outcome import FaultOutcome, build_outcome
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_record import FaultRecord
 from console.model.lab_check import ForeignFault
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
 from console.ui.keys import Where, build_bindings
 from console.ui.status_labels import measure_time_left
 from console.ui.styled_text import (

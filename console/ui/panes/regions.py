@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 
-from console.impact.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
 from console.model.health.health_problems import is_tombstone
@@ -19,6 +18,7 @@ from console.model.health.region_health import (
     name_store,
 )
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.tikv.region_responses import format_key
 from console.ui.formatting import format_age, format_count
 from console.ui.host import BLANK_VIEW

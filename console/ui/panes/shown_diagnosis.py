@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.impact.cluster_status import OpenCause, build_cluster_status
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -21,6 +20,7 @@ from console.model.diagnosis import (
     Hypothesis,
 )
 from console.model.view import View
+from console.monitor.impact.cluster_status import OpenCause, build_cluster_status
 from console.util.structs import replace
 
 MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.

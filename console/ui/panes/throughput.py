@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections import deque
 
-from console.impact.cluster_status import build_cluster_status
-from console.impact.impact_text import round_rate
-from console.impact.lag import is_serving
-from console.impact.thresholds import CATCH_UP_S
 from console.model.cluster import Cluster, TrafficSample
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.fault_record import align_periods
 from console.model.impact_periods import ImpactType, Source
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.impact.impact_text import round_rate
+from console.monitor.impact.lag import is_serving
+from console.monitor.impact.thresholds import CATCH_UP_S
 from console.ui.formatting import (
     LATENCY_NOISE,
     SteadyFigures,

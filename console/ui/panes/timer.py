@@ -17,13 +17,13 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
-from console.impact.cluster_status import build_cluster_status
-from console.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.cluster import format_source
 from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactType, Source
 from console.model.incident import DetectionSource
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status
+from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.ui.formatting import SteadyFigures, format_seconds
 from console.ui.status_labels import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import NamedTuple
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, format_source
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.error_text import describe_failure
@@ -15,6 +14,7 @@ from console.model.health.membership import list_components
 from console.model.locations import map_platform_zones
 from console.model.observation import Reach
 from console.model.view import View
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.tikv.names import find_role
 from console.ui.cluster_map.endpoint import describe_endpoint
 from console.ui.formatting import (

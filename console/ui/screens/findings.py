@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.impact.impact_text import label_period
 from console.model.cluster import Cluster, format_source
 from console.model.fault_record import FaultRecord
 from console.model.incident import DetectionSource, Finding, Incident
 from console.model.ticket import Ticket, TicketEntry
 from console.model.view import View
 from console.model.vocabulary import Symptom
+from console.monitor.impact.impact_text import label_period
 from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.widgets.listing import Listing, Row

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from textual.reactive import reactive
 
-from console.impact.cluster_status import build_cluster_status
 from console.model.consistency import CheckPhase, CheckState, Verdict, format_counts
 from console.model.view import Chapter, ChartMark, Playback, View
+from console.monitor.impact.cluster_status import build_cluster_status
 from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from console.impact.impact_text import label_period
 from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.monitor.impact.impact_text import label_period
 from console.ui.styled_text import Span
 
 from .chart_marks import BLANK_CELL, LABEL_MARGIN_COLUMNS

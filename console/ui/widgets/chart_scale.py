@@ -6,9 +6,9 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from console.impact.thresholds import CATCH_UP_S, DEGRADED_SHARE
 from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source
+from console.monitor.impact.thresholds import CATCH_UP_S, DEGRADED_SHARE
 from console.ui.formatting import round_to_two_digits
 
 from .time_axis import TimeAxis

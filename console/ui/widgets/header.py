@@ -12,9 +12,9 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.impact.cluster_status import Impact, build_cluster_status
-from console.impact.impact_text import round_rate
 from console.model.view import Mode, View
+from console.monitor.impact.cluster_status import Impact, build_cluster_status
+from console.monitor.impact.impact_text import round_rate
 from console.ui.formatting import format_age, format_clock, shorten_number
 from console.ui.host import BLANK_VIEW
 from console.ui.status_labels import (

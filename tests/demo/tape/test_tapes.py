@@ -19,7 +19,7 @@ from console.demo import commands
 from console.demo.script import load_scripts
 from console.demo.tape.recording import SizeError, TapeFormat, parse_size, record_demo, record_replay
 from console.demo.tape.virtual_session import play_demo
-from console.observe.record import read_record
+from console.monitor.observe.record import read_record
 from tests.conftest import RECORDS
 
 DEMO_NAME = "pd-leader-pause"

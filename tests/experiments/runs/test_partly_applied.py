@@ -14,7 +14,7 @@ from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
 from console.session.simulation.world_lab import _WorldControl
 from tests.experiments.stored_runs import load_experiment
-from tests.trials.virtual_commands import WARM_UP_S, break_server_start
+from tests.suites.virtual_commands import WARM_UP_S, break_server_start
 
 
 @pytest.mark.thorough

@@ -14,7 +14,6 @@ from unittest import mock
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, Drill, DrillFileError, load_drills, read_drill
@@ -44,6 +43,7 @@ from console.extras.drills.task_watch import TaskWatch
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn
 from console.model.session_api import UnavailableError
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.session.live import Session
 from console.sim.scenarios.scenario import load_scenarios
 from console.storage.database import open_database

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from console.diagnose.llm.message import DiagnosisError
-from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis.claim import Statement, split_statements
 from console.extras.synthesis.model_reader import find_contradictions
+from console.monitor.diagnose.llm.message import DiagnosisError
+from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.settings import DiagnoseSettings
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint
 

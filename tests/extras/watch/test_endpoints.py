@@ -8,10 +8,10 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from console.boundary.caps import Cap
-from console.boundary.signed_request import ForbiddenError, Reply
 from console.extras.watch import endpoints
 from console.extras.watch.endpoints import Endpoints
+from console.util.http.signed_request import ForbiddenError, Reply
+from console.util.input.caps import Cap
 
 Client = TestClient[web.Request, web.Application]
 

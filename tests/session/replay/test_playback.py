@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from console.model.observation import Observation
-from console.observe.record import FlightRecord, read_record
+from console.monitor.observe.record import FlightRecord, read_record
 from console.session.replay import playback
 from console.session.replay.playback import ReplaySession
 from console.ui.widgets.bars import build_playback_bar

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.diagnose.rules import Platt
+from console.monitor.diagnose.rules import Platt
 from console.sim.evaluate.calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
-from console.diagnose.llm.model_client import ModelSettings
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
+from console.monitor.diagnose.llm.model_client import ModelSettings
 from console.sim.evaluate import model_diagnosis
 from console.sim.evaluate.eval_case import build_case, build_control
 from console.sim.evaluate.flight import run_flight

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import REGION_LIST_KIND, Cluster
 from console.model.observation import CONSOLE, LAB, Observation, Reach
-from console.observe.record import read_record
+from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.observe.record import read_record
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.evaluate.simulated_observer import SimObserver

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
-from console.observe.record_truth import RecordedInjection
+from console.monitor.observe.record_truth import RecordedInjection
 from console.sim.evaluate.record_score import (
     ExpectationError,
     ExpectedFault,

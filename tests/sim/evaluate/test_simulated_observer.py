@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from console.cluster import fold_all
-from console.detect import reduce_to_data_plane
 from console.model.observation import HttpResponse, Observation, Reach
+from console.monitor.detect import reduce_to_data_plane
+from console.monitor.state import fold_all
 from console.sim.evaluate.simulated_observer import SimObserver, Style
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from console.diagnose.signatures import load_tables
 from console.faults.platform import load_platform
+from console.monitor.diagnose.signatures import load_tables
 from console.util.installation import preload_modules
 
 from .checkers import find_violations
@@ -29,7 +29,7 @@ MAX_RUN_S = 300  # in real time
 MEMORY_FOLDER = "/dev/shm"
 LAZY_MODULES = (
     *(f"console.cli.{name}" for name in ("inject", "injections", "status", "cluster")),
-    *("console.session.one_shot_injector", "console.observe.reading_client", "aiomysql"),
+    *("console.session.one_shot_injector", "console.monitor.observe.reading_client", "aiomysql"),
     *(f"console.platforms.{name}" for name in ("kubernetes.platform", "processes.platform")),
 )
 

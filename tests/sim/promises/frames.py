@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from console.impact.cluster_status import Impact, build_cluster_status
 from console.model.health.cluster_level import Level
 from console.model.impact_periods import ImpactType
 from console.model.view import View
+from console.monitor.impact.cluster_status import Impact, build_cluster_status
 
 from .history import Frame, ShownPeriod
 

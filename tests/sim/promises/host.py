@@ -27,7 +27,7 @@ from types import SimpleNamespace
 from console.cli import common
 from console.cli.main import cli
 from console.faults import watchdog, watchdog_process
-from console.observe.host_pressure import HostSource
+from console.monitor.observe.host_pressure import HostSource
 from console.session import factory, lab_opening, offline_check
 from console.sim.physics.world import World
 from console.storage import leases

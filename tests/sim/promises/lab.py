@@ -19,7 +19,7 @@ from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import DEFAULT_PLATFORM, PlatformError, import_platform
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.sim.evaluate.engine_view import read_container_facts
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.engine import EngineRefusalError

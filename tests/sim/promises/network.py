@@ -10,8 +10,7 @@ from itertools import count
 from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
-from console.boundary import http_connection
-from console.observe.tcp_info import SIMULATED_PATH_HEADER
+from console.monitor.observe.tcp_info import SIMULATED_PATH_HEADER
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.event_queue import run_on_event_loop
 from console.sim.physics.network.fabric import draw_wire_delay
@@ -26,6 +25,7 @@ from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tcp_statistics import draw_tcp_statistics
 from console.sim.wire.tidb import TidbStatusPort
 from console.sim.wire.tikv.server import StatusPort
+from console.util.http import http_connection
 
 from .host import PROCESS
 

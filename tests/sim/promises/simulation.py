@@ -10,7 +10,7 @@ import traceback
 from pathlib import Path
 
 from console.model.platform import PlatformError
-from console.observe.supervised_source import SourceError
+from console.monitor.observe.supervised_source import SourceError
 from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from console.sim.physics.sql.layer import SQL_ENDPOINT
 from console.sim.physics.world import World

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from unittest import mock
 
 from console.cli.main import run
-from console.consistency.sql_client import SqlClient
-from console.trials.cluster.trial import ScenarioTrial
+from console.suites.cluster.trial import ScenarioTrial
+from console.workloads.consistency.sql_client import SqlClient
 
 from .history import ClientRequest
 

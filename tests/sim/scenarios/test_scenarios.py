@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import run
-from console.diagnose.signatures import load_signatures
 from console.extras.assessment.trial import CHECKED_APART
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
+from console.monitor.diagnose.signatures import load_signatures
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import SCENARIO_FOLDER, SOURCE_NAMES, read_scenario

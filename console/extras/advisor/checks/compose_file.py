@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
-from console.observe.instance_facts import ALLOW_LABEL
+from console.monitor.observe.instance_facts import ALLOW_LABEL
+from console.util.input.shapes import read_list, read_mapping
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 from .compose_secrets import find_secrets

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from console.boundary.toml_text import convert_tables
 from console.settings import Settings
+from console.util.input.toml_text import convert_tables
 from console.util.secret_names import is_secret_name
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness

@@ -9,7 +9,7 @@ from typing import Literal
 
 import msgspec
 
-from console.boundary import caps, toml_text
+from console.util.input import caps, toml_text
 from console.util.structs import replace
 
 PROMPT_FOLDER = Path(__file__).parent

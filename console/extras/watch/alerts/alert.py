@@ -9,11 +9,11 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import SEVERITIES
 from console.model.incident import Incident
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.settings import AlertRoute
+from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_block, clean_line
 
 from .register import AlertRegister, LastAlert

@@ -14,9 +14,9 @@ from typing import Any
 
 from msgspec import to_builtins
 
-from console.boundary.web_api import ApiError, call_api
 from console.reports.markup import align_tables
 from console.settings import AlertRoute
+from console.util.http.web_api import ApiError, call_api
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets
 

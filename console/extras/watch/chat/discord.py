@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from console.boundary import caps, json_text
-from console.boundary.shapes import read_list, read_mapping
-from console.boundary.signed_request import Reply, RequestMemory, check_ed25519, check_time, lower_header_names
-from console.boundary.web_api import ApiError, call_api
 from console.settings import DiscordSettings as Settings
+from console.util.http.signed_request import Reply, RequestMemory, check_ed25519, check_time, lower_header_names
+from console.util.http.web_api import ApiError, call_api
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .context import ChatRequest, LateAnswers

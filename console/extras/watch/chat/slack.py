@@ -12,9 +12,9 @@ from functools import partial
 from html import escape
 from urllib.parse import parse_qs
 
-from console.boundary.signed_request import Reply, RequestMemory, check_hmac, check_time, lower_header_names
-from console.boundary.web_api import ApiError, call_api
 from console.settings import SlackSettings as Settings
+from console.util.http.signed_request import Reply, RequestMemory, check_hmac, check_time, lower_header_names
+from console.util.http.web_api import ApiError, call_api
 from console.util.safe_output import clean_line
 
 from .context import ChatRequest, LateAnswers

@@ -7,15 +7,15 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from console.boundary import caps
-from console.boundary.secret_reference import resolve_secret
-from console.boundary.shapes import read_list, read_mapping
-from console.boundary.web_api import ApiError, call_api
 from console.session.tickets import draft_postmortem
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database
 from console.storage.audit import append
 from console.storage.tickets import ISSUE_ENTRY, list_entries, record_issue
+from console.util.http.web_api import ApiError, call_api
+from console.util.input import caps
+from console.util.input.secret_reference import resolve_secret
+from console.util.input.shapes import read_list, read_mapping
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets

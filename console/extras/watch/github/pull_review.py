@@ -14,15 +14,15 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from console.boundary import caps
-from console.boundary.shapes import read_mapping
-from console.boundary.text_file import decode_text
-from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import FileKind, UnsupportedFileError, review_file
 from console.model.diagnosis import AttachedFile
 from console.settings import GitHubSettings
 from console.util.finite_number import parse_int
+from console.util.http.web_api import ApiError
+from console.util.input import caps
+from console.util.input.shapes import read_mapping
+from console.util.input.text_file import decode_text
 from console.util.safe_output import clean_line, escape_markdown
 
 from .github_api import list_items, prepare_text, request_github

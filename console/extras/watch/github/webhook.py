@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from typing import Any
 
-from console.boundary import caps, json_text
-from console.boundary.shapes import read_list, read_mapping
-from console.boundary.signed_request import ForbiddenError, Reply, check_hmac, lower_header_names
 from console.model.session_events import RepositoryEvent
 from console.util.formatting import pluralize
+from console.util.http.signed_request import ForbiddenError, Reply, check_hmac, lower_header_names
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
 from .pull_review import PullRequest, find_pull_request

@@ -1,6 +1,6 @@
 """Async Docker Engine API client and response parsing."""
 
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from .client import Engine
 from .endpoint import EngineEndpoint, find_endpoint, find_endpoints

@@ -14,7 +14,8 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack
 from urllib.parse import quote
 
-from console.boundary import caps, http_body, json_text
+from console.util.http import http_body
+from console.util.input import caps, json_text
 
 from .api_version import is_at_least
 from .credentials import DOCKER_HUB, Credentials, find_registry, transfer_with_optional_login

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-from console.boundary import caps
-from console.boundary.shapes import read_list, read_mapping
+from console.util.input import caps
+from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_size
 
 T = TypeVar("T")
@@ -75,7 +75,7 @@ def build_profile_options(profiles: Sequence[str]) -> list[str]:
 
 async def read_services(project: str, profiles: Sequence[str]) -> dict[str, ComposeService]:
     """Return the active services as Compose resolves them, including variables from `.env`. Raises ComposeError."""
-    from console.boundary.yaml_text import decode_yaml
+    from console.util.input.yaml_text import decode_yaml
 
     lines = [line async for line in run_compose(project, *build_profile_options(profiles), "config")]
     # Warnings precede the document.

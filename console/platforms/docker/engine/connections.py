@@ -13,10 +13,11 @@ from contextlib import asynccontextmanager
 from functools import cached_property
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from console.boundary import caps, http_body
-from console.boundary.http_client import HttpPool, Response, UnixPool
-from console.boundary.http_connection import HttpConnection
-from console.boundary.http_request import format_authority
+from console.util.http import http_body
+from console.util.http.http_client import HttpPool, Response, UnixPool
+from console.util.http.http_connection import HttpConnection
+from console.util.http.http_request import format_authority
+from console.util.input import caps
 
 from .endpoint import DEFAULT_URL, UNIX_SCHEMES, EngineEndpoint, EngineTls
 from .errors import EngineError

@@ -17,9 +17,9 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, json_text
-from console.boundary.shapes import read_mapping
 from console.util.child_input import write_input
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .endpoint import get_config_folder, read_cli_config

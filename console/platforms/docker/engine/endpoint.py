@@ -15,9 +15,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.boundary import caps, json_text, text_file
-from console.boundary.shapes import read_mapping
 from console.tikv.tls import build_client_context
+from console.util.input import caps, json_text, text_file
+from console.util.input.shapes import read_mapping
 from console.util.own_process import expand_socket_url
 from console.util.secrets import register_credentials
 from console.util.structs import replace

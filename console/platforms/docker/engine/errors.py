@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from console.boundary.http_client import HttpError
 from console.model.platform import PlatformError
+from console.util.http.http_client import HttpError
 
 _FULL_ID = re.compile(r"[0-9a-f]{64}")
 

@@ -9,11 +9,10 @@ from pathlib import PurePosixPath
 from typing import Any
 from urllib.parse import urlsplit
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
 from console.model.domains import select_site_labels
 from console.model.failure_domains import SITE_LABELS
-from console.observe.instance_facts import ZONE_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ZONE_LABEL, InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
     find_bound_port,
@@ -25,6 +24,7 @@ from console.tikv.command_line import (
 )
 from console.tikv.names import extract_service_name, guess_role
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 
 from .endpoint import EngineEndpoint
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from console.boundary import caps
+from console.util.input import caps
 
 _FRAME_HEAD = struct.Struct(">BxxxL")  # stream number and payload size
 _FRAME_MARKS = tuple(bytes((stream, 0, 0, 0)) for stream in range(4))  # stdin, stdout, stderr, the engine's errors

@@ -19,12 +19,12 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
-from console.boundary.shapes import read_list, read_mapping
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.platform import MEMBERS_MARK
-from console.observe.instance_facts import ALLOW_LABEL, HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, HELPER_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, read_flags, split_command
 from console.tikv.names import extract_service_name, guess_role
+from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
 
 from .client import Engine

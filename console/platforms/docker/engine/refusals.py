@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 from http import HTTPStatus
 
-from console.boundary import caps, json_text
-from console.boundary.error_page import is_html, quote_body
-from console.boundary.shapes import read_mapping
+from console.util.http.error_page import is_html, quote_body
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .errors import EngineError, shorten_id

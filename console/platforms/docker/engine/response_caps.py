@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
-from console.boundary import caps, http_body, json_text
+from console.util.http import http_body
+from console.util.input import caps, json_text
 
 from .errors import EngineError
 from .refusals import build_refusal, is_refusal

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from console.boundary import http_body
+from console.util.http import http_body
 
 from .daemon_threads import run_in_thread
 from .errors import EngineError, describe_engine_error

@@ -9,9 +9,10 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 from urllib.parse import quote
 
-from console.boundary import caps, http_body, json_text
-from console.boundary.http_client import HttpError, Response
-from console.boundary.revert_priority import is_reverting
+from console.util.http import http_body
+from console.util.http.http_client import HttpError, Response
+from console.util.input import caps, json_text
+from console.util.revert_priority import is_reverting
 
 from .api_version import choose_version
 from .connections import EngineConnections

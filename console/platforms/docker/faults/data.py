@@ -14,7 +14,7 @@ from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, NoE
 from console.faults.pd import admin as pd_admin
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.canary import Canary, CanaryError
 

@@ -14,12 +14,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from console.boundary import caps, text_file, yaml_text
 from console.faults.pd import admin as pd_admin
 from console.faults.pd.control import SCHEDULE_LIMITS, list_evicted_stores, list_schedulers
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS
-from console.observe.instance_facts import CONFIG_FILES_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import CONFIG_FILES_LABEL, InstanceFacts
+from console.util.input import caps, text_file, yaml_text
 
 from ..lab import DockerLab
 

@@ -18,7 +18,7 @@ from msgspec import Struct
 from console.faults import helper_owner
 from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
 from console.model.fault import Availability
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import LAB_LABEL, DockerLab

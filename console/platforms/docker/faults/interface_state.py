@@ -9,9 +9,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from console.boundary.shapes import read_list, read_mapping
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
+from console.util.input.shapes import read_list, read_mapping
 
 from ..lab import DockerLab
 from . import helper

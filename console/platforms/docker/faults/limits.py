@@ -21,7 +21,7 @@ from console.faults.prior_state import require_lower_limit, require_restartable
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab

@@ -19,7 +19,7 @@ from console.faults.kind import (
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, TypeVar
 from console.faults import helper_owner
 from console.faults.platform import Orphan, Sweep
 from console.model.platform import PlatformError
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import LAB_LABEL, DockerLab

@@ -9,7 +9,7 @@ from typing import ClassVar
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, find_lost_effect
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab

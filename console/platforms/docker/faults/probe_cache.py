@@ -7,8 +7,8 @@ import hashlib
 import logging
 from pathlib import Path
 
-from console.boundary import caps, text_file
 from console.util.data_folder import refuse_link
+from console.util.input import caps, text_file
 
 from ..lab import DockerLab
 

@@ -24,7 +24,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.util.finite_number import parse_int
 

@@ -8,17 +8,17 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, NotRequired, cast
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import STORE_PORT, get_host
 from console.tikv.command_line import find_bound_port
 from console.tikv.crash_log import find_crash_log
+from console.util.input.shapes import read_list, read_mapping
 
 from ..fixed_addresses import find_free_address, find_own_address, list_advertised_ips
 from ..lab import ADDRESS_LABEL, DockerLab

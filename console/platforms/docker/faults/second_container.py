@@ -12,7 +12,7 @@ from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
 from console.model.cluster import EMPTY_MAPPING
 from console.model.component import Role
 from console.model.lab_sizing import IDLE_STORE_BYTES, STORE_LIMIT_BYTES, estimate_lab_memory
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import is_ip_address
 from console.util.quantity import format_size

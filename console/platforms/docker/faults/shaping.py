@@ -31,7 +31,7 @@ from console.model.cluster import Cluster
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.engine.facts import read_ipv4_address
 from console.tikv.address import get_host, is_ip_address

@@ -20,7 +20,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 
 from ..lab import DockerLab
 from . import helper

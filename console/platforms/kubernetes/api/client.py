@@ -11,12 +11,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from console.boundary import caps, http_body, json_text
-from console.boundary.error_page import quote_body
-from console.boundary.http_client import HttpError, Response
 from console.model.platform import PlatformError
 from console.tikv.tls import NO_TLS
 from console.util.finite_number import parse_int
+from console.util.http import http_body
+from console.util.http.error_page import quote_body
+from console.util.http.http_client import HttpError, Response
+from console.util.input import caps, json_text
 from console.util.safe_output import clean_line
 
 from .config import KubeAccess

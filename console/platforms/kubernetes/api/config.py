@@ -16,9 +16,9 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct, field
 
-from console.boundary import caps, json_text, text_file, yaml_text
-from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
+from console.util.input import caps, json_text, text_file, yaml_text
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .proxy import choose_proxy

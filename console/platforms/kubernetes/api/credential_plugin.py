@@ -16,10 +16,10 @@ from typing import Any
 
 import msgspec
 
-from console.boundary import caps
-from console.boundary.login_prompts import is_screen_open, show_prompt
-from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
+from console.util.input import caps
+from console.util.input.shapes import read_mapping
+from console.util.login_prompts import is_screen_open, show_prompt
 from console.util.safe_output import clean_line
 
 from .config import KubeAccess, PluginEntry, decode_document

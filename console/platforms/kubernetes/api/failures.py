@@ -6,12 +6,12 @@ import os
 import ssl
 from typing import Protocol
 
-from console.boundary import caps, json_text
-from console.boundary.error_page import quote_body
-from console.boundary.http_body import HttpResponse
-from console.boundary.http_parser import DisconnectedError, MalformedResponseError
-from console.boundary.http_proxy import ProxyError
-from console.boundary.shapes import read_mapping
+from console.util.http.error_page import quote_body
+from console.util.http.http_body import HttpResponse
+from console.util.http.http_parser import DisconnectedError, MalformedResponseError
+from console.util.http.http_proxy import ProxyError
+from console.util.input import caps, json_text
+from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
 from .config import KubeAccess

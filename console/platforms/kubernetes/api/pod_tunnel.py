@@ -12,11 +12,11 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
-from console.boundary.http_parser import DisconnectedError, MalformedResponseError, ResponseParser
-from console.boundary.http_request import encode_request
-from console.boundary.signed_request import is_foreign_user
 from console.model.platform import PlatformError
 from console.tikv.address import get_health_headers
+from console.util.http.http_parser import DisconnectedError, MalformedResponseError, ResponseParser
+from console.util.http.http_request import encode_request
+from console.util.http.signed_request import is_foreign_user
 
 from .client import KubeApi
 

@@ -17,13 +17,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from console.boundary import caps
-from console.boundary.listener import close_listener
-from console.boundary.signed_request import is_foreign_user
 from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.tikv.address import PROBE_USER_AGENT
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
+from console.util.http.listener import close_listener
+from console.util.http.signed_request import is_foreign_user
+from console.util.input import caps
 
 from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi, read_refusal_body
 from .failures import read_status_message

@@ -6,10 +6,10 @@ import ipaddress
 import os
 from urllib.parse import urlsplit
 
-from console.boundary.http_client import HttpPool
-from console.boundary.http_proxy import SOCKS_SCHEMES, HttpProxyPool, SocksPool
-from console.boundary.http_request import parse_url
 from console.tikv.tls import NO_TLS
+from console.util.http.http_client import HttpPool
+from console.util.http.http_proxy import SOCKS_SCHEMES, HttpProxyPool, SocksPool
+from console.util.http.http_request import parse_url
 from console.util.secrets import register_credentials
 
 

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Coroutine
 from typing import Any
 
 from console.model.platform import PlatformError
-from console.observe.probe import describe_tls_error
+from console.monitor.observe.probe import describe_tls_error
 from console.tikv.tls import TlsAccess
 
 from .client import KubeApi

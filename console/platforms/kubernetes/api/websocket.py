@@ -10,8 +10,8 @@ from typing import Any
 
 import aiohttp
 
-from console.boundary.http_client import HttpError
-from console.boundary.http_proxy import ProxyError, open_socks_tunnel
+from console.util.http.http_client import HttpError
+from console.util.http.http_proxy import ProxyError, open_socks_tunnel
 
 from .config import KubeAccess
 from .credentials import Credentials

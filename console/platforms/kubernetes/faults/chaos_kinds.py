@@ -23,7 +23,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.util.structs import replace
 

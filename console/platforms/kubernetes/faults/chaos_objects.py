@@ -14,13 +14,13 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.faults.kind import NotConfirmedError
 from console.faults.lab import Lab
 from console.model.platform import PlatformError
-from console.observe.instance_facts import HELPER_LABEL
+from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods
+from console.util.input.shapes import read_list, read_mapping
 
 GROUP_PATH = "/apis/chaos-mesh.org/v1alpha1"
 RESOURCE_BY_KIND = {

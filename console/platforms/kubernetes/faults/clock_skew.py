@@ -12,18 +12,18 @@ from collections.abc import AsyncIterator, Mapping
 from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
-from console.boundary.http_client import HttpError
 from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.tikv.address import get_health_headers
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
+from console.util.http.http_client import HttpError
 
 from ..lab import KubeLab
 from .chaos_kinds import ChaosFault, ChaosUndo

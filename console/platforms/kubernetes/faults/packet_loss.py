@@ -13,7 +13,7 @@ from console.faults.store_status import finish_all
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 
 from ..lab import KubeLab
 from . import chaos_objects

@@ -8,7 +8,6 @@ import time
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -24,7 +23,8 @@ from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
 
 from ..lab import KubeLab

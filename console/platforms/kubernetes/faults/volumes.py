@@ -9,7 +9,7 @@ from typing import NamedTuple
 from console.faults.store_directories import read_directories
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.observe.instance_facts import InstanceFacts
+from console.monitor.observe.instance_facts import InstanceFacts
 
 from ..lab import KubeLab
 from ..pods import find_data_mount, get_container_name, list_writable_mounts

@@ -9,11 +9,11 @@ from grpclib.const import Cardinality, Handler, Status
 from grpclib.exceptions import GRPCError
 from grpclib.server import Server, Stream
 
-from console.boundary.protobuf import build_messages
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.pd.timestamps import LOGICAL_BITS
 from console.sim.wire.clock import SimClock
 from console.sim.wire.listener import PortListener
+from console.util.input.protobuf import build_messages
 
 _MESSAGES = build_messages(
     {

@@ -16,13 +16,13 @@ from grpclib.const import Cardinality, Handler, Status
 from grpclib.exceptions import GRPCError
 from grpclib.server import Server, Stream
 
-from console.boundary.protobuf import build_messages
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
 from console.sim.physics.store.raw_data import RawRequest, RawResponse, Swap
 from console.sim.physics.store.store import StoreNode
 from console.sim.wire.clock import SimClock
 from console.sim.wire.listener import PortListener
+from console.util.input.protobuf import build_messages
 
 _ERRORS = "1 region_error Error, 2 error string"
 MESSAGES = build_messages(

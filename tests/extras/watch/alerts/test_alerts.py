@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.watch.alerts import router as router_module
 from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase, RouteError, resolve_address, should_send
 from console.extras.watch.alerts.delivery import DeliveryError
@@ -25,6 +24,7 @@ from console.extras.watch.alerts.router import AlertRouter
 from console.model.diagnosis import Diagnosis
 from console.model.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
+from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.settings import AlertRoute
 from console.util.structs import replace
 

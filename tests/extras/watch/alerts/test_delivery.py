@@ -18,10 +18,10 @@ from pathlib import Path
 
 import pytest
 
-from console.boundary.web_api import parse_retry_after
 from console.extras.watch.alerts import delivery
 from console.extras.watch.alerts.alert import Alert, Phase
 from console.extras.watch.alerts.delivery import DeliveryError, check_address, deliver_alert, deliver_report
+from console.util.http.web_api import parse_retry_after
 from console.util.structs import replace
 from tests.support.local_http import CLOSE, HANG, LocalHttp, LocalResponse, serve_http
 

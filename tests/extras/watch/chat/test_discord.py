@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
+from console.util.http.signed_request import ForbiddenError
 from console.util.structs import replace
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 from tests.ui.fake_session import FakeSession

@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.slack import Slack
+from console.util.http.signed_request import ForbiddenError
 from console.util.structs import replace
 from tests.support.local_http import LocalHttp, serve_http
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from console.boundary.secret_reference import MissingSecretError
-from console.boundary.web_api import ApiError
 from console.extras.watch.github.github_api import open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError
+from console.util.http.web_api import ApiError
+from console.util.input.secret_reference import MissingSecretError
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 ISSUE_URL = "https://github.com/ann/shop/issues/12"

@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.github.pull_review import PullRequest
 from console.extras.watch.github.webhook import Webhook, parse_event
 from console.extras.watch.repository_hook import PullReviews, build_webhook
@@ -22,6 +21,7 @@ from console.model.session_events import RepositoryEvent
 from console.settings import GitHubSettings
 from console.storage import watch_news
 from console.storage.database import open_database
+from console.util.http.signed_request import ForbiddenError
 
 from .payloads import EVENT_SOURCE, PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
 

@@ -1,0 +1,118 @@
+"""Applies `sql_rules` to TiDB's metrics and the endpoint probes, so that the console need not run the clients."""
+
+from __future__ import annotations
+
+import math
+
+from console.model.cluster import Cluster
+from console.model.sql_causes import ErrorGroup
+from console.model.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
+from console.model.vocabulary import Symptom
+from console.monitor.detect import sql_rules as rules
+from console.monitor.detect.ledger import Detector, Ledger
+from console.monitor.detect.sql_baseline import SqlBaseline
+from console.monitor.impact.thresholds import MIN_CLIENT_OPS
+
+EVALUATION_PERIOD_S = 0.9
+HOLD_S = 4.5  # before a slowdown opens, or a symptom clears; one slow second stays in the window for `WINDOW_S`
+
+
+class SqlTrafficDetector(Detector):
+    """Detects sustained errors, failing logins, and a rise in database time."""
+
+    raises = (Symptom.SQL_ERRORS, Symptom.SQL_LOGINS_FAIL, Symptom.SQL_STUCK)
+
+    def __init__(self) -> None:
+        self._evaluated_at = 0.0
+        self._baseline = SqlBaseline()
+        self._slow_since: float | None = None
+        self._last_seen: dict[Symptom, float] = {}
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        if not cluster.sql.samples or cluster.t - self._evaluated_at < EVALUATION_PERIOD_S:
+            return
+        self._evaluated_at = cluster.t
+        rates = cluster.sql.measure_rates(cluster.t)
+        if rates is None or cluster.t - rates.began < WINDOW_S - 0.5:
+            return
+        window = rules.SqlWindow(rates, cluster.sql.measure_rates(cluster.t, math.inf) or rates, self._baseline)
+        is_outage = cluster.workload.outages.ongoing is not None
+        for symptom, value in self._measure_symptoms(cluster.sql, window, is_outage=is_outage).items():
+            self._last_seen[symptom] = cluster.t
+            onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
+            ledger.report(symptom, None, onset or rates.began, value=round(value, 1))
+
+        if self._last_seen or is_outage or ledger.find(Symptom.SQL_ENDPOINT_DOWN, None):
+            self._baseline.pending.clear()
+        elif self._slow_since is None:
+            self._baseline.add_healthy(rates)
+        ledger.sql_baseline = self._baseline.normal
+        ledger.sql_recent = self._baseline.recent
+
+        for symptom, seen in list(self._last_seen.items()):
+            if cluster.t - seen >= HOLD_S:
+                ledger.clear(symptom, None, seen)
+                del self._last_seen[symptom]
+
+    def _measure_symptoms(
+        self, evidence: SqlEvidence, window: rules.SqlWindow, *, is_outage: bool
+    ) -> dict[Symptom, float]:
+        rates = window.rates
+        values = {}
+        groups = [each for each in evidence.list_sustained_errors() if self._is_failing(window, each)]
+        errors = rates.get(SqlMetric.ERRORS) if is_outage else sum(map(rates.sum_errors, groups))
+        if errors >= rules.MIN_FAILURES_PER_S or (errors and is_outage):
+            values[Symptom.SQL_ERRORS] = 100 * errors / max(errors, rates.get(SqlMetric.STATEMENTS))
+        if evidence.is_sustained(SqlMetric.FAILED_LOGINS) and rules.has_failed_logins(window):
+            values[Symptom.SQL_LOGINS_FAIL] = rates.get(SqlMetric.FAILED_LOGINS)
+        if self._is_slow_for_long(rates):
+            values[Symptom.SQL_STUCK] = 1000 * rates.database_time / max(1.0, rates.successes)
+        return values
+
+    def _is_failing(self, window: rules.SqlWindow, group: ErrorGroup) -> bool:
+        if rules.has_cluster_errors(window, group) or rules.has_mostly_errors(window, group):
+            return True
+        is_open = Symptom.SQL_ERRORS in self._last_seen
+        is_harmful = is_open or not group.is_routine or rules.has_replaced_successes(window, group)
+        return is_harmful and rules.has_new_errors(window, group)
+
+    def _is_slow(self, rates: SqlRates) -> bool:
+        normal = self._baseline.normal
+        recent = self._baseline.recent
+        if recent is None and rules.has_quota_queue(rates):
+            return True
+        if normal is None or recent is None or recent.successes < MIN_CLIENT_OPS:
+            return rules.has_lock_queue(rates, None)
+        was_slow = self._slow_since is not None or Symptom.SQL_STUCK in self._last_seen
+        return (
+            rules.has_late_statements(rates, self._baseline, was_slow=was_slow)
+            or rules.has_general_slowdown(rates, normal)
+            or rules.has_lock_queue(rates, normal)
+            or rules.has_backlog(rates, normal)
+        )
+
+    def _is_slow_for_long(self, rates: SqlRates) -> bool:
+        if not self._is_slow(rates):
+            self._slow_since = None
+            return False
+        self._slow_since = self._slow_since or rates.began
+        is_blocked = min(rates.unfinished, rates.get(SqlMetric.LOCK_WAITS)) >= rules.MIN_HARMFUL_EXTRA
+        is_stalled = is_blocked or rates.unfinished >= rates.successes / 2
+        is_open = Symptom.SQL_STUCK in self._last_seen
+        return is_open or is_stalled or rates.began - self._slow_since >= HOLD_S
+
+
+class SqlEndpointDetector(Detector):
+    """Detects a SQL endpoint that fails continuously, or fails half of all connections."""
+
+    raises = (Symptom.SQL_ENDPOINT_DOWN,)
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        latest = cluster.sql.find_round(cluster.t)
+        if latest is None:  # Only a successful probe ends an outage.
+            return
+        failed = [each for each in cluster.sql.rounds if each.has_failed]
+        if not any(each.has_failed for each in cluster.sql.rounds[-2:]):
+            ledger.clear(Symptom.SQL_ENDPOINT_DOWN, None, failed[-1].t if failed else cluster.t)
+        elif rules.is_endpoint_failing(cluster.sql.rounds):
+            ledger.report(Symptom.SQL_ENDPOINT_DOWN, None, failed[0].t - failed[0].seconds, detail=latest.endpoint)

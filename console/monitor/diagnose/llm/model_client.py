@@ -1,0 +1,349 @@
+"""The language model client, which streams a structured answer that starts with the narrative.
+
+It supports Anthropic's Messages API through the SDK, and Chat Completions for servers such as llama.cpp, Ollama and
+vLLM (docs/facts/diagnosis.md 2). Their differences are in `model_apis.py`. The SDK is imported on first use, because it
+costs 0.8s and 66 MB.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+import os
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from console.model.fault import Fault
+from console.settings import DiagnoseSettings
+from console.util.http import http_body
+from console.util.input import caps
+from console.util.secrets import register_credentials, register_environment_secrets, register_secret
+
+from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
+from .bundle import Bundle
+from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall
+from .model_apis import ChatCompletionsApi, MessagesApi, describe_lost_connection, describe_unreachable
+from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
+
+DEFAULT_MODEL = DiagnoseSettings().model
+UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp accepts any model name
+ANTHROPIC_URL = "https://api.anthropic.com"
+WORKSPACE_HEADER = "anthropic-workspace-id"  # required for a key that is not scoped to a workspace
+NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set and diagnose.base_url is not a local model"
+MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
+MAX_LOCAL_ANSWER_S = 600.0
+MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
+MAX_LOCAL_EVENT_GAP_S = 60.0
+CONNECT_TIMEOUT_S = 5.0
+CLOSE_TIMEOUT_S = 1.0
+# USD per million (input, output) tokens. For cost estimates. A tier alias selects its last entry.
+PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
+    "claude-haiku-5-5": (0.10, 0.50),
+    "claude-sonnet-5-6": (2.0, 10.0),
+    "claude-sonnet-5-5": (2.0, 10.0),
+    "claude-opus-5-6": (4.0, 20.0),
+    "claude-opus-5-5": (4.0, 20.0),
+}
+HIGHEST_PRICE = (10.0, 50.0)  # across all Anthropic models
+CACHE_WRITE_FACTOR = 1.25  # relative to the input price
+CACHE_READ_FACTOR = 0.1  # relative to the input price
+MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}  # for example, "haiku"
+
+
+class ModelSettings(Struct, frozen=True):
+    """The model, endpoint and timeouts to use. Durations are wall-clock seconds."""
+
+    model: str = DEFAULT_MODEL
+    base_url: str = ANTHROPIC_URL
+    whole_s: float = MAX_ANSWER_S
+    gap_s: float = MAX_EVENT_GAP_S
+    headers: Mapping[str, str] | None = None
+    looks: int = 0  # maximum number of tool calls; 0 disables tools
+    is_local: bool = False  # uses Chat Completions, and never receives the Anthropic key
+    has_key: bool = False  # an Anthropic credential is set in the environment
+
+    @property
+    def root_url(self) -> str:
+        """The base URL without a trailing `/v1`, which every request path already has."""
+        return self.base_url.removesuffix("/v1")
+
+    @property
+    def is_available(self) -> bool:
+        """Whether a model is configured."""
+        return self.is_local or self.has_key
+
+    @property
+    def is_free(self) -> bool:
+        """Whether requests are free, which is assumed for a local server that needs no credentials."""
+        return self.is_local and not self.headers and "@" not in self.base_url
+
+
+def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] = os.environ) -> ModelSettings:
+    """Build model settings from the config and environment, and register their secrets for redaction."""
+    register_environment_secrets()
+    url = register_credentials(settings.base_url or environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")
+    headers = {name: _resolve_header(value, environ) for name, value in settings.headers.items()}
+    register_secret(*headers.values())
+    model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
+    has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
+
+    if settings.api == "auto":
+        is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
+        is_local = not is_anthropic and not has_key
+    else:
+        is_local = settings.api == "openai"
+
+    if is_local:
+        return ModelSettings(
+            model=UNNAMED_LOCAL_MODEL if model == DEFAULT_MODEL else model,
+            base_url=url,
+            whole_s=settings.timeout or MAX_LOCAL_ANSWER_S,
+            gap_s=settings.silence or MAX_LOCAL_EVENT_GAP_S,
+            headers=headers or None,
+            looks=0,
+            is_local=True,
+            has_key=has_key,
+        )
+    workspace = environ.get("ANTHROPIC_WORKSPACE_ID", "").strip()
+    if workspace and WORKSPACE_HEADER not in map(str.lower, headers):
+        headers[WORKSPACE_HEADER] = workspace
+    return ModelSettings(
+        model=model,
+        base_url=url,
+        whole_s=settings.timeout or MAX_ANSWER_S,
+        gap_s=settings.silence or MAX_EVENT_GAP_S,
+        headers=headers or None,
+        looks=settings.looks,
+        is_local=False,
+        has_key=has_key,
+    )
+
+
+def _resolve_header(value: str, environ: Mapping[str, str]) -> str:
+    """Replace `env:NAME` with that environment variable, or with an empty string if it is unset."""
+    if value.startswith("env:"):
+        return environ.get(value.removeprefix("env:"), "")
+    return value
+
+
+def _normalize_model_id(model: str) -> str:
+    """Remove a gateway's prefix and version suffix, as in `us.anthropic.claude-haiku-5-5-v1:0`."""
+    match = re.search(r"claude-[a-z]+-\d+[-.]\d\d?(?!\d)", model.lower())
+    return match[0].replace(".", "-") if match else model
+
+
+def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, float] | None = None) -> float | None:
+    """Estimate the cost in USD. Unknown models use `unknown_price`, or return None if it is not given."""
+    price = PRICE_BY_MODEL.get(_normalize_model_id(model), unknown_price)
+    if price is None:
+        return None
+    input_price, output_price = price
+    surcharge = usage.cache_written * (CACHE_WRITE_FACTOR - 1) + usage.cache_read * (CACHE_READ_FACTOR - 1)
+    return ((usage.tokens_in + surcharge) * input_price + usage.tokens_out * output_price) / 1e6
+
+
+class ModelClient:
+    """Sends requests to the model and owns the connection pool. Use one client per process.
+
+    Requests are built in Messages API format, and `to_wire_format` converts them for local servers.
+    """
+
+    def __init__(self, settings: ModelSettings) -> None:
+        self.settings = settings
+        self._http: Any = None
+        self._api: MessagesApi | ChatCompletionsApi
+        if settings.is_local:
+            self._api = ChatCompletionsApi(settings.root_url, settings.headers)
+        else:
+            self._api = MessagesApi(settings.base_url, settings.root_url, settings.headers)
+
+    def build_request(self, bundle: Bundle, faults: Mapping[str, Fault]) -> dict[str, Any]:
+        """Build the request for a diagnosis.
+
+        Args:
+            faults: The fault catalog, which defines the fault names in the answer.
+        """
+        schema = build_answer_schema(bundle if self.settings.is_local else None)
+        request = self._build_base_request(build_system_prompt(faults), build_user_text(bundle), schema)
+        if self.settings.looks:
+            request["tools"] = list(MODEL_TOOLS)
+        elif "haiku" in self.settings.model:  # with a JSON format and no thinking, Haiku may skip tool calls
+            request["thinking"] = {"type": "disabled"}  # faster first token; larger models do not allow this
+        return request
+
+    def _build_base_request(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
+        return {
+            "model": self.settings.model,
+            "max_tokens": MAX_TOKENS,
+            "system": [{"type": "text", "text": system, "cache_control": {"type": "ephemeral"}}],
+            "messages": [{"role": "user", "content": text}],
+            "output_config": {"effort": "low", "format": {"type": "json_schema", "schema": schema}},
+        }
+
+    def to_wire_format(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Convert a request to the exact payload that is sent."""
+        return self._api.build_payload(request)
+
+    async def stream_diagnosis(
+        self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
+    ) -> AsyncIterator[Chunk]:
+        """Stream the narrative, then yield the validated answer. `look` executes the model's tool calls.
+
+        Raises DiagnosisError if there is no valid answer.
+        """
+        async for progress in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
+            if isinstance(progress, Message):
+                yield parse_answer(progress.text, bundle)
+            else:
+                yield progress
+
+    async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
+        """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
+        stream = self.stream_conversation(self._build_base_request(system, text, schema), "")
+        return "".join([part.text async for part in stream if isinstance(part, Message)])
+
+    async def stream_conversation(
+        self, request: dict[str, Any], fence: str, look: Looker | None = None
+    ) -> AsyncGenerator[Chunk | Message, None]:
+        """Send a request, yield display chunks as they arrive, then yield the final message.
+
+        Args:
+            fence: The token used in the delimiters around tool results.
+
+        Raises:
+            DiagnosisError: The request failed or timed out.
+        """
+        httpx = await asyncio.to_thread(importlib.import_module, "httpx2")
+        try:
+            await self._open(httpx)
+            async with asyncio.timeout(self.settings.whole_s):
+                async for progress in self._stream_rounds(request, fence, look):
+                    yield progress
+        except TimeoutError as error:
+            reason = f"the response timed out after {self.settings.whole_s:g}s; raise diagnose.timeout"
+            raise DiagnosisError(reason) from error
+        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
+            raise DiagnosisError(describe_unreachable(self.settings.base_url, error)) from error
+        except httpx.HTTPError as error:
+            raise DiagnosisError(describe_lost_connection(error)) from error
+        except (TypeError, ValueError) as error:
+            raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
+
+    async def _stream_rounds(
+        self, request: dict[str, Any], fence: str, look: Looker | None
+    ) -> AsyncIterator[Chunk | Message]:
+        """Send the request, then a follow-up after each round of tool calls, up to the limit."""
+        tool_call_count = 0
+        usage = TokenUsage(0, 0)
+        if look is None:
+            request.pop("tools", None)
+        while True:
+            message = Message()
+            async for chunk in self._stream_request(self.to_wire_format(request), message):
+                yield chunk
+            usage = _add_usage(usage, message)
+            yield usage
+            if look is None or message.stop_reason != "tool_use":
+                break
+
+            results = []
+            for call in message.calls:
+                tool_call_count += 1
+                if tool_call_count <= self.settings.looks:
+                    line = await look(call.name, call.arguments)
+                else:
+                    line = "the tool call limit was reached"
+                yield ToolCall(call.name, call.arguments, line)
+                fenced_line = fence_text(fence, line)
+                results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced_line})
+
+            assistant_blocks = [block.build_request_block() for block in message.blocks.values()]
+            turns = [{"role": "assistant", "content": assistant_blocks}, {"role": "user", "content": results}]
+            request["messages"] = [*request["messages"], *turns]
+            if tool_call_count >= self.settings.looks:
+                request["tool_choice"] = {"type": "none"}
+        check_complete(message)
+        yield message
+
+    async def _stream_request(self, wire_request: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
+        """Yield the chunks of one request, and add them to `message`."""
+        gap_s = self.settings.gap_s
+        async with contextlib.aclosing(self._read_messages(wire_request)) as events:
+            while True:
+                timeout_s = None if self._api.may_be_silent(wire_request, message) else gap_s
+                try:
+                    async with asyncio.timeout(timeout_s):
+                        event = await anext(events)
+                except StopAsyncIteration:
+                    return
+                except TimeoutError as error:
+                    raise DiagnosisError(f"no data for {gap_s:g}s; raise diagnose.silence") from error
+                for chunk in self._api.add_event(message, event):
+                    yield chunk
+
+    def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
+        """Send one request and return its events as JSON. This is the only network call, so tests replace it."""
+        return self._api.read_events(wire_request)
+
+    async def _open(self, httpx: Any) -> None:
+        """Open the connection pool. Redirects are not followed, because they could send evidence to another server."""
+        settings = self.settings
+        if self._http is None:
+            is_in_lab = settings.is_local and settings.base_url.startswith("http:")
+            self._http = httpx.AsyncClient(
+                timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT_S),  # the settings provide the other timeouts
+                event_hooks={"response": [_build_size_hook(httpx)]},
+                trust_env=not is_in_lab,  # no proxy within a lab
+            )
+        await self._api.attach(self._http)
+
+    async def close(self) -> None:
+        """Close the connection pool, giving up after `CLOSE_TIMEOUT_S`."""
+        http = self._http
+        self._http = None
+        self._api.detach()
+        if http is not None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CLOSE_TIMEOUT_S):
+                    await http.aclose()
+
+
+def _add_usage(usage: TokenUsage, message: Message) -> TokenUsage:
+    return TokenUsage(
+        tokens_in=usage.tokens_in + message.tokens_in + message.cache_written + message.cache_read,
+        tokens_out=usage.tokens_out + message.tokens_out,
+        cache_written=usage.cache_written + message.cache_written,
+        cache_read=usage.cache_read + message.cache_read,
+    )
+
+
+def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:
+    """Return a response hook that limits the body size, because responses are read into memory."""
+
+    class LimitedStream(httpx.AsyncByteStream):  # type: ignore[misc]
+        def __init__(self, stream: Any) -> None:
+            self._stream = stream
+
+        async def __aiter__(self) -> AsyncIterator[bytes]:
+            size = 0
+            async for part in self._stream:
+                size += len(part)
+                if size > caps.MODEL_ANSWER.most_bytes:
+                    raise httpx.ReadError(f"more than {caps.MODEL_ANSWER.size_text}")
+                yield part
+
+        async def aclose(self) -> None:
+            await self._stream.aclose()
+
+    async def limit_response(response: Any) -> None:
+        try:
+            http_body.refuse_compressed(response.headers)
+        except caps.ExcessError as error:
+            raise httpx.DecodingError(str(error)) from error
+        response.stream = LimitedStream(response.stream)
+
+    return limit_response

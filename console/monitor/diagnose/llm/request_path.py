@@ -1,0 +1,122 @@
+"""Describes the request path for the model: client errors, probes, TiDB metrics and inspected sessions.
+
+The lines are measurements, never the rule-based conclusion. They contain untrusted text, which the caller sanitizes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from console.model.cluster import Cluster
+from console.model.database_time import choose_baseline
+from console.model.error_codes import describe_code, describe_error_codes, sum_error_codes
+from console.model.sql_evidence import SqlInspection, SqlMetric, SqlRates
+from console.monitor.impact.sql_text import describe_database_time, find_waits
+
+MAX_ROWS = 3  # per list, so that SQL evidence leaves room for the rest of the bundle
+_RATE_LABELS = {
+    SqlMetric.STATEMENTS: "statements/s",
+    SqlMetric.ERRORS: "errors/s",
+    SqlMetric.FAILED_LOGINS: "failed logins/s",
+    SqlMetric.LOCK_WAITS: "lock waits/s",
+    SqlMetric.TIMESTAMPS: "PD timestamps/s",
+}
+_TIME_LABELS = {
+    SqlMetric.SECONDS: "finished statements",
+    SqlMetric.STORE_SECONDS: "store requests",
+    SqlMetric.PD_SECONDS: "PD requests",
+    SqlMetric.CPU_SECONDS: "TiDB CPU",
+}
+
+
+def format_baseline(value: float | None) -> str:
+    if value is None:
+        return ""
+    decimals = 1 if value < 10 else 0
+    return f" (usual {value:.{decimals}f})"
+
+
+def group_sql_metrics(rates: SqlRates) -> dict[str, dict[str, float]]:
+    """Return the metrics that TiDB reported, by topic and label."""
+    traffic, times = (
+        {label: rates.get(metric) for metric, label in labels.items() if metric in rates.rates}
+        for labels in (_RATE_LABELS, _TIME_LABELS)
+    )
+    if SqlMetric.IN_FLIGHT in rates.rates:  # missing from older recordings
+        traffic |= {"statements in flight": rates.in_flight, "connections": rates.connections}
+    if SqlMetric.TOKEN_WAIT_US in rates.rates:
+        times["token-limit queue"] = rates.get(SqlMetric.TOKEN_WAIT_US) / 1e6
+    throttled = rates.list_by_label(SqlMetric.THROTTLED_SECONDS)[:MAX_ROWS]
+    errors = rates.list_by_label(SqlMetric.ERRORS_BY_CODE)[:MAX_ROWS]
+    return {
+        "traffic": traffic,
+        "errors/s by code": {f"{describe_code(code)}:": rate for code, rate in errors},
+        "time spent (s/s)": times | {f"quota wait in resource group {name}": rate for name, rate in throttled},
+    }
+
+
+def describe_request_path(cluster: Cluster, began: float, baseline: Mapping[str, float]) -> Iterator[str]:
+    """Describe each measured hop, from the clients down to the stores. Times are relative to `began`."""
+    intervals = [each for each in cluster.workload.intervals if each.t >= began]
+    failed = sum(each.errors for each in intervals)
+    codes = describe_error_codes(sum_error_codes(each.error_codes for each in intervals))
+    if failed or codes:
+        counts = f"{failed} ({codes})" if failed and codes else failed or codes
+        yield f"failed requests since the incident began, counted by {cluster.workload.counted_by}: {counts}"
+    yield from _describe_sql_probes(cluster)
+    if rates := cluster.sql.measure_rates(cluster.t):
+        for topic, metrics in group_sql_metrics(rates).items():
+            values = [f"{label} {value:.1f}{format_baseline(baseline.get(label))}" for label, value in metrics.items()]
+            if values:
+                yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
+        if rates.database_time >= 1:
+            yield from describe_database_time(rates, choose_baseline(rates, cluster.sql), find_waits(cluster))
+        if rates.without_timestamps:
+            yield f"received no PD timestamps: {', '.join(rates.without_timestamps)}"
+    if reads := cluster.reads.find_present_round(cluster.t):
+        slowest = "" if reads.slowest_ms is None else f", slowest successful read {reads.slowest_ms:.0f}ms"
+        yield f"read probes, direct to stores: {len(reads.stalled)} of {reads.regions} sampled regions stalled{slowest}"
+        if (waited_s := reads.timestamp_waited_s) is not None:
+            yield "TSO probe, direct to PD: " + (f"no timestamp for {waited_s:.0f}s" if waited_s else "ok")
+
+
+def _describe_sql_probes(cluster: Cluster) -> Iterator[str]:
+    latest = cluster.sql.find_round(cluster.t)
+    if latest is None:
+        if cluster.sql_servers:
+            yield "SQL endpoint: not probed"
+        return
+    code = f" with {describe_code(latest.code)}" if latest.code else ""
+    history = Counter(each.result for each in cluster.sql.rounds)
+    recent = ", ".join(f"{count} × {result}" for result, count in history.items())
+    yield f"SQL endpoint {latest.endpoint} {latest.result}{code} ({latest.seconds:g}s); recent probes: {recent}"
+    if latest.is_greeting_only:
+        yield "only the greeting was read, which TiProxy sends even without a backend"
+    if latest.direct_login is not None:
+        yield f"with a direct login, a TiDB server {latest.direct_login}"
+    for result in sorted(set(latest.servers.values())):
+        names = ", ".join(name for name, each in latest.servers.items() if each is result)
+        yield f"SQL port {result} (direct, without a login): {names}"
+
+
+def describe_inspection(inspection: SqlInspection, max_rows: int = MAX_ROWS) -> Iterator[str]:
+    """Describe the first `max_rows` results of each fixed query."""
+    if inspection.problem:
+        yield f"incomplete: {inspection.problem}"
+    elif not (inspection.transactions or inspection.statements or inspection.ddl_jobs):
+        yield "found no long-running transactions, running statements or recent DDL jobs"
+    for each in inspection.transactions[:max_rows]:
+        blocked = f"blocks {each.waiters} statements" + (f" on {each.table}" if each.table else "")
+        yield f"transaction in session {each.session} (user {each.user}): open {each.age_s}s, {each.state}, {blocked}"
+    for job in inspection.ddl_jobs[:max_rows]:
+        yield f"DDL job, {job.age_s}s old: {job.type} on {job.target}, {job.state}"
+    for group in inspection.statements[:max_rows]:
+        yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {group.text or 'text unavailable'}"
+        if (history := group.history) is not None:
+            current = "" if history.current_per_s is None else f", now {history.current_per_s:g}/s"
+            yield (
+                f"  in a summary of {history.window_s}s: first run {history.seen_s}s ago, "
+                f"newest plan {history.plan_s}s ago, "
+                f"{history.executions} executions in {history.seconds:.1f}s{current}"
+            )

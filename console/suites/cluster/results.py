@@ -1,0 +1,241 @@
+"""The results of `cluster test`, which the terminal, JSON, JUnit and HTML outputs all render."""
+
+from __future__ import annotations
+
+import math
+from enum import StrEnum
+from functools import partial
+
+from msgspec import Struct, field
+
+from console.model.checklist import ScenarioChart
+from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
+from console.model.error_codes import ErrorCodes
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
+from console.model.impact_periods import ImpactType
+from console.model.labeled_enum import LabeledEnum
+from console.model.result_summary import Advice
+from console.monitor.impact.recovery import Bounds
+from console.suites.shell_options import ShellOptions
+from console.util.structs import replace
+
+REPORTS_FOLDER = "cluster-tests"  # in the data directory
+DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
+
+
+class ScenarioVerdict(StrEnum):
+    """The verdict on one scenario, best first."""
+
+    SKIP = "SKIP"
+    PASS = "PASS"  # noqa: S105
+    INCONCLUSIVE = "INCONCLUSIVE"
+    FAIL = "FAIL"
+
+
+VERDICT_BY_STATUS = {
+    CheckStatus.PASS: ScenarioVerdict.PASS,
+    CheckStatus.UNKNOWN: ScenarioVerdict.INCONCLUSIVE,
+    CheckStatus.FAIL: ScenarioVerdict.FAIL,
+}
+STATUS_BY_VERDICT = {verdict: status for status, verdict in VERDICT_BY_STATUS.items()}
+
+
+class OverallVerdict(LabeledEnum):
+    PASS = "PASS"  # noqa: S105
+    PARTIAL = "PARTIAL", "PASS WITH GAPS"  # every testable scenario passed
+    INCONCLUSIVE = "INCONCLUSIVE"
+    FAIL = "FAIL"
+
+
+class DataVerdict(StrEnum):
+    """The consistency check's verdict on acknowledged writes."""
+
+    INTACT = "intact"
+    VIOLATED = "violated"
+    NOT_CHECKED = "not-checked"
+
+
+class DataResult(Struct, frozen=True):
+    verdict: DataVerdict = DataVerdict.NOT_CHECKED
+    detail: str = ""  # the violation, or why nothing was checked
+    operations: int = 0
+    history: str = ""  # the directory of the recorded history
+    write_gap_s: float = math.inf  # the longest write outage of a checked key range
+    unwritten_s: float = 0.0  # the longest time between two commits in a key range, even if no write was attempted
+
+
+class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
+    """The client impact of one run. Times are seconds since the injection."""
+
+    has_impact: bool = field(name="is_felt")  # the workload showed any impact
+    outage: Bounds  # the longest stall during the fault
+    failover: Bounds  # the time that is compared with the RTO
+    recovery_s: float | None  # None if service did not return during the fault
+    blocked_s: float  # the longest TSO outage
+    unmeasured_s: float  # the time that no report of the workload covers
+    reverted_s: float
+    baseline_ops: float | None
+    lowest_ops: float | None
+    final_ops: float | None  # the mean of the last seconds of the fault
+    capacity: float  # fraction of stores or TiDB servers that remained, whichever is smaller
+    errors: int
+    error_codes: ErrorCodes
+    is_failing_at_end: bool  # requests still returned errors when the fault was reverted
+    tool_down_s: float  # the time in which the user's load tool was restarting
+    tool_failure: str = ""  # why it was restarted
+    longest_wait_s: float | None = None  # of one SQL request; None if the connections were not observed
+    failure_s: float = 0.0  # the part of the time compared with the RTO that no slowdown explains
+    probe_stall_s: float = 0.0  # the longest stall of the read probes, during or after the fault
+    settled_ops: float | None = None  # the mean of the last seconds after the rejoin
+    rejoin_blocked_s: float = 0.0  # the longest TSO outage after the revert
+    rejoin: str = ""  # the impact after the revert, in a few words; empty if there was none
+    rejoin_outage: Bounds = Bounds()
+    rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
+    hung_connections: tuple[int, int] | None = None  # how many of how many, if any hung until the revert
+    slow_tail_s: float = 0.0  # the slowdown that directly followed the longest stall
+    max_blocked_s: float = 0.0  # the longest TSO outage, if it also covered the adjacent time without probes
+
+    @property
+    def outage_s(self) -> float:
+        """The longest time during the fault in which clients were stalled or not measured."""
+        return self.outage.at_most_s
+
+    @property
+    def lowest_percent(self) -> float | None:
+        """The lowest throughput during the fault, relative to the baseline."""
+        if self.lowest_ops is None or not self.baseline_ops:
+            return None
+        return min(100.0, 100 * self.lowest_ops / self.baseline_ops)
+
+
+class RunConditions(Struct, frozen=True):
+    """What makes the throughput of a run unreliable. Each problem is a clause, or empty."""
+
+    baseline_problem: str = ""
+    remedy: str = ""  # a sentence that suggests a rate
+    overload: str = ""
+
+    def describe_doubt(self) -> str:
+        return " and ".join(filter(None, (self.baseline_problem, self.overload)))
+
+
+class MaintenanceOutage(Struct, frozen=True):
+    """A period in which clients stalled or got errors."""
+
+    began_s: float  # since the command started
+    seconds: float
+    type: ImpactType
+    servers: tuple[str, ...]  # those that were down or restarting
+    slow_tail_s: float = 0.0
+
+
+class CommandResult(Struct, frozen=True):
+    """What happened while the command of `--during` ran."""
+
+    command: str  # without its arguments, which may be secret
+    pid: int
+    log: str  # the path of its output
+    exit_code: int | None = None  # None if it is still running; negative if a signal ended it
+    stopped: tuple[str, ...] = ()  # the servers that went down, in order
+    outages: tuple[MaintenanceOutage, ...] = ()
+
+
+class ScenarioResult(Struct, frozen=True, kw_only=True):
+    """One run of a scenario, or the reason why it was not run."""
+
+    name: str
+    verdict: ScenarioVerdict
+    explanation: str  # one sentence
+    next_step: str = ""
+    advice: Advice | None = None  # the cause and fix of a slow failover, if they are known
+    target: str = ""  # a server, or a domain such as `zone b`
+    servers: tuple[str, ...] = ()
+    measurement: ScenarioMeasurement | None = None
+    data: DataResult = DataResult()
+    conditions: RunConditions = RunConditions()
+    rollback: Outcome = Outcome.COMPLETE
+    is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
+    is_unreached: bool = False  # the test stopped before it
+    duration_s: float = 0.0
+    command: CommandResult | None = None
+    forced_restarts: tuple[str, ...] = ()  # a sentence for each server that did not restart gracefully
+    chart: ScenarioChart | None = None
+    checks: tuple[CheckResult, ...] = ()
+    repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
+
+
+class ServerRow(Struct, frozen=True):
+    name: str
+    role: str
+    zone: str
+    host: str
+    version: str
+
+
+class ClusterReport(Struct, kw_only=True):
+    """The results of `cluster test`. It is updated as the test runs, so an interrupted test still has a report."""
+
+    project: str
+    mode: str
+    began_wall: float
+    rto_s: float
+    client_timeout_s: float | None = None  # assumed for SQL clients; None if they wait indefinitely
+    through_sql: bool = False
+    may_use_virtual_ip: bool = False  # the SQL endpoint is not the address of any server
+    servers: list[ServerRow] = field(default_factory=list)
+    workload: str = ""
+    runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
+    stop_reason: str = ""  # why scenarios were left out
+    record: str = ""  # the path of the recording
+    warnings: list[str] = field(default_factory=list)  # conditions that outlast the test
+    shell: ShellOptions = ShellOptions()
+
+    @property
+    def scenarios(self) -> list[ScenarioResult]:
+        """The worst run of each scenario, in the order of the plan."""
+        names = dict.fromkeys(run.name for run in self.runs)
+        return [max(self.list_runs(name), key=_rank_run) for name in names]
+
+    def complete_commands(self, result: ScenarioResult) -> ScenarioResult:
+        """Add this test's cluster and recording to the commands in a result's next steps."""
+        complete = partial(self.shell.complete_commands, record=self.record)
+        checks = tuple(replace(check, next_step=complete(check.next_step)) for check in result.checks)
+        return replace(result, next_step=complete(result.next_step), checks=checks)
+
+    def list_runs(self, name: str) -> list[ScenarioResult]:
+        return [run for run in self.runs if run.name == name]
+
+    def count(self, verdict: ScenarioVerdict) -> int:
+        """Return the number of scenarios whose worst run has the given verdict. A repeated scenario counts once."""
+        return sum(scenario.verdict is verdict for scenario in self.scenarios)
+
+    @property
+    def status(self) -> CheckStatus:
+        """The merged status of the runs that could be tested. A test that stopped early cannot pass."""
+        tested = [run for run in self.runs if run.verdict is not ScenarioVerdict.SKIP and not run.is_untestable]
+        results = [CheckResult(run.name, STATUS_BY_VERDICT[run.verdict]) for run in tested]
+        if self.stop_reason:
+            results.append(CheckResult("test-completed", CheckStatus.UNKNOWN))
+        return merge_results(results).status
+
+    @property
+    def verdict(self) -> OverallVerdict:
+        """The overall verdict. Scenarios that do not apply to the topology do not affect it."""
+        if self.status is CheckStatus.PASS and any(run.is_untestable for run in self.runs):
+            return OverallVerdict.PARTIAL
+        return OverallVerdict(VERDICT_BY_STATUS[self.status].value)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of a test that was not interrupted."""
+        return choose_exit_code(self.status, (run.rollback for run in self.runs))
+
+
+def _rank_run(run: ScenarioResult) -> tuple[int, bool, bool, float]:
+    """Return a sort key that is highest for the worst run: by verdict, revert, lost writes and recovery time."""
+    recovery_s = 0.0
+    if run.measurement is not None:
+        recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")
+    is_unreverted = run.rollback is not Outcome.COMPLETE
+    return list(ScenarioVerdict).index(run.verdict), is_unreverted, run.data.verdict is DataVerdict.VIOLATED, recovery_s

@@ -1,0 +1,130 @@
+"""Runs the planned scenarios of `cluster test`, and fills in the report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from console.experiments.runs.harness import RunHarness
+from console.model.checks import CheckStatus
+from console.model.fault import TransientRefusal
+from console.model.refusal_code import RefusalCode
+from console.suites.crash_ledger import CrashLedger
+from console.suites.progress import Phase, ProgressListener
+from console.suites.series import Series
+from console.util.structs import replace
+
+from .checks import OUTAGE_CHECKS, judge_run
+from .conditions import list_condition_warnings
+from .maintenance import MaintenanceTrial
+from .plan import PlannedScenario
+from .results import ClusterReport, ScenarioResult, ScenarioVerdict
+from .rows import build_row
+from .scenarios import Scenario
+from .setup import list_warnings
+from .trial import ScenarioTrial
+
+
+async def run_scenarios(
+    harness: RunHarness,
+    plan: Sequence[PlannedScenario],
+    report: ClusterReport,
+    repeats: int,
+    listener: ProgressListener,
+    crashes: CrashLedger | None = None,
+) -> None:
+    """Run the plan. The report is complete when this ends, even if it is canceled.
+
+    Args:
+        crashes: A ledger that was created earlier, so that the test also covers its preparation.
+    """
+    series = _ScenarioSeries(harness, plan, report, listener, crashes or CrashLedger(harness.session))
+    harness.session.stuck_client.is_measuring_rejoin = True
+    await series.run_steps(series.list_steps(repeats))
+
+
+class _ScenarioSeries(Series[Scenario]):
+    """Each step adds one run to the report."""
+
+    def __init__(
+        self,
+        harness: RunHarness,
+        plan: Sequence[PlannedScenario],
+        report: ClusterReport,
+        listener: ProgressListener,
+        crashes: CrashLedger,
+    ) -> None:
+        super().__init__(listener, crashes)
+        self._harness = harness
+        self._plan = plan
+        self._report = report
+        self._position = ""
+        self._run_index = 0
+        self._began = 0.0
+
+    def list_steps(self, repeats: int) -> Iterator[Scenario]:
+        """Yield each run. A scenario that the topology decides goes straight into the report."""
+        total = repeats * sum(planned.result is None for planned in self._plan)
+        number = 0
+        for planned in self._plan:
+            if planned.result is not None:
+                self._report.runs.append(planned.result)
+                continue
+            for _ in range(repeats):
+                number += 1
+                self._position = f"{number} of {total}"
+                yield planned.scenario
+            self.progress.update_rows([build_row(self._report.scenarios[-1], self._report)])
+
+    def begin_step(self, step: Scenario) -> None:
+        self.progress.enter_phase(step.name, Phase.PREPARE)
+        self.progress.report(self._position, step.name)
+        self._run_index = len(self._report.runs)
+        self._began = self._harness.clock.now()
+
+    async def attempt_step(self, step: Scenario, repeated_for: tuple[str, ...]) -> str:
+        trial_class = ScenarioTrial if step.command is None else MaintenanceTrial
+        trial = trial_class(step, self._harness, self.progress, self._report)
+        evidence = trial.evidence
+        try:
+            await self.run_trial(trial)
+        finally:
+            duration_s = self._harness.clock.now() - self._began
+            result = replace(judge_run(evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart)
+            has_started = evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
+            if has_started or not evidence.is_interrupted:
+                self._report.runs[self._run_index :] = [self._report.complete_commands(result)]
+
+        # A later attempt must not replace an outage that a source has measured.
+        has_outage = any(each.name in OUTAGE_CHECKS and each.status is not CheckStatus.PASS for each in result.checks)
+        lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not (result.is_untestable or has_outage)
+        # One late response can also cause a quorum refusal.
+        is_quorum_refusal = evidence.refusal is not None and evidence.refusal.code is RefusalCode.QUORUM
+        is_transient_refusal = is_quorum_refusal or isinstance(evidence.refusal, TransientRefusal)
+        # A maintenance command must run only once, and another attempt would meet the same conditions.
+        is_repeatable = step.command is None and not evidence.conditions.describe_doubt()
+        is_repeatable &= evidence.is_complete or is_transient_refusal
+        return result.explanation if lacks_evidence and is_repeatable else ""
+
+    def end_step(self, step: Scenario) -> None:
+        result = self._report.runs[-1]
+        is_in_result = result.verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE)
+        self.progress.report(result.verdict.value, step.name if is_in_result else result.explanation)
+
+    async def finish(self) -> None:
+        session = self._harness.session
+        report = self._report
+        session.stuck_client.is_measuring_rejoin = False
+        report.stop_reason = self.stop_reason
+        for planned in self._plan:
+            if not report.list_runs(planned.scenario.name):
+                report.runs.append(planned.result or _build_unreached_result(planned.scenario))
+        self.progress.update_rows(build_row(each, report) for each in report.scenarios)
+        condition_warnings = list_condition_warnings(report.runs)
+        report.warnings += condition_warnings
+        if not session.is_closing:
+            report.warnings = [*await list_warnings(self._harness), *condition_warnings]
+
+
+def _build_unreached_result(scenario: Scenario) -> ScenarioResult:
+    explanation = "Not run: the test stopped early."
+    return ScenarioResult(name=scenario.name, verdict=ScenarioVerdict.SKIP, explanation=explanation, is_unreached=True)

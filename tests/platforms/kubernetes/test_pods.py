@@ -1,0 +1,89 @@
+"""Test parsing a pod's role, resource limits and failure reason."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from console.model.component import Role
+from console.monitor.observe.instance_facts import InstanceFacts
+from console.platforms.kubernetes.pods import parse_pod
+
+PD_PORT = {"ports": [{"containerPort": 2379}]}
+
+
+def parse_test_pod(
+    container: dict[str, Any], component: str = "", status: dict[str, Any] | None = None
+) -> InstanceFacts:
+    """Parse a pod with one container. `component` is the label that TiDB Operator sets."""
+    labels = {"app.kubernetes.io/component": component} if component else {}
+    spec = {"containers": [{"name": component or "main", **container}]}
+    return parse_pod({"metadata": {"name": "a-0", "labels": labels}, "spec": spec, "status": status or {}}, {})
+
+
+@pytest.mark.parametrize(
+    ("container", "component", "role"),
+    [
+        pytest.param({"image": "pingcap/pd:v8.5.7", **PD_PORT}, "pd", Role.PD, id="PD label"),
+        pytest.param(
+            {"image": "ours/placement:3", "command": ["/start.sh"], **PD_PORT},
+            "",
+            Role.PD,
+            id="unknown program on the PD port",
+        ),
+        pytest.param({"image": "pingcap/pd:v8.5.7", **PD_PORT}, "tso", Role.OTHER, id="TSO label"),
+        pytest.param({"image": "pingcap/pd:v8.5.7", **PD_PORT}, "scheduling", Role.OTHER, id="scheduling label"),
+        pytest.param(
+            {"image": "ours/pd:1", "command": ["/pd-server", "services", "tso"], **PD_PORT},
+            "",
+            Role.OTHER,
+            id="TSO command",
+        ),
+        pytest.param({"image": "ours/etcd:3.5", **PD_PORT}, "", Role.OTHER, id="etcd image"),
+        pytest.param(
+            {"image": "ours/base", "command": ["/usr/bin/etcd"], **PD_PORT}, "", Role.OTHER, id="etcd command"
+        ),
+    ],
+)
+def test_pd_port_alone_does_not_imply_pd_role(container: dict[str, Any], component: str, role: Role) -> None:
+    """Port 2379 means PD, unless the pod is recognizable as etcd or a PD microservice, which use the same port."""
+    assert parse_test_pod(container, component).role is role
+
+
+@pytest.mark.parametrize(
+    ("limits", "expected"),
+    [
+        ({"cpu": "1500m", "memory": "1Gi"}, {"NanoCpus": 1_500_000_000, "Memory": 1 << 30}),
+        ({"cpu": 2, "memory": "500M"}, {"NanoCpus": 2_000_000_000, "Memory": 500_000_000}),
+        ({"memory": "plenty"}, {}),
+    ],
+)
+def test_limits_are_read(limits: dict[str, Any], expected: dict[str, int]) -> None:
+    """Limits are converted to Docker's names and units. An invalid quantity is ignored."""
+    assert parse_test_pod({"resources": {"limits": limits}}, "tikv").limits == expected
+
+
+def build_waiting_status(reason: str, /, **last_termination: Any) -> dict[str, Any]:
+    state = {"name": "tikv", "state": {"waiting": {"reason": reason}}, "lastState": {"terminated": last_termination}}
+    return {"phase": "Running" if last_termination else "Pending", "containerStatuses": [state]}
+
+
+UNSCHEDULABLE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "too little memory"}
+
+
+@pytest.mark.parametrize(
+    ("image", "status", "reason"),
+    [
+        ("tikv", {"phase": "Pending", "conditions": [UNSCHEDULABLE]}, "is Pending (Unschedulable: too little memory)"),
+        ("tikv", build_waiting_status("ContainerCreating"), "is Pending"),
+        ("tikv", build_waiting_status("ImagePullBackOff"), "cannot start (ImagePullBackOff)"),
+        ("tikv", {"phase": "Failed", "reason": "Evicted"}, "was terminated (Evicted)"),
+        # Chaos Mesh's pod-failure swaps in this image, which explains the start error.
+        ("ours/pause:3", build_waiting_status("RunContainerError", exitCode=128), "was switched to a pause image"),
+        # TiKV started and then exited, so its exit code is the explanation.
+        ("tikv", build_waiting_status("CrashLoopBackOff", exitCode=1, reason="Error"), ""),
+    ],
+)
+def test_stopped_pod_reports_kubelet_reason(image: str, status: dict[str, Any], reason: str) -> None:
+    assert parse_test_pod({"image": image}, "tikv", status).reason == reason
