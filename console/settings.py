@@ -23,7 +23,7 @@ from console.model.application import (
     SIMULATED_SCHEME,
     SimulatedKind,
 )
-from console.model.builtin_load import MAX_RATE, MIN_RATE
+from console.model.clients.builtin_load import MAX_RATE, MIN_RATE
 from console.model.component import Role
 from console.util.structs import replace
 
@@ -504,7 +504,7 @@ def _is_complete_application(discord: DiscordSettings) -> bool:
 def _check_abort_conditions(texts: list[str], location: str) -> None:
     if texts == SafetySettings().abort_if:
         return
-    from console.model.abort_conditions import AbortError, parse_condition
+    from console.model.injections.abort_conditions import AbortError, parse_condition
 
     for text in texts:
         try:

@@ -101,7 +101,9 @@ def test_documented_layers_match_the_enforced_ones() -> None:
 
 def test_missing_files_are_named() -> None:
     known = {"console/reports/fusion.py", "console/log.py", "tests/test_log.py"}
-    assert list_missing("`reports/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
+    assert (
+        list_missing("`reports/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
+    )
     # A suffix must consist of whole path components, so ion.py does not match fusion.py.
     assert list_missing("see console/reports/ledger.py, `ion.py` and `model/fusion.py`", known) == [
         "ion.py", "model/fusion.py", "console/reports/ledger.py",

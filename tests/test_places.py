@@ -23,8 +23,8 @@ import pytest
 
 from console.faults.kind import FaultKind
 from console.faults.platform import NOT_OFFERED
-from console.model.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
-from console.model.fault_catalogue import DIAGNOSIS_WORDS, SAME_AS
+from console.model.fault_types import DIAGNOSIS_WORDS, SAME_AS
+from console.model.incidents.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect import detectors
@@ -108,12 +108,12 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 
     assert word in load_signatures(), (
         f"no diagnosis can name {kind}: give it a signature in console/monitor/diagnose/signatures, or say in "
-        "`same_as` of its row in console/model/fault_catalogue which word answers for it, and why"
+        "`same_as` of its row in console/model/fault_types which word answers for it, and why"
     )
     assert word in DIAGNOSIS_WORDS
     assert is_correct_diagnosis(word, kind)
     assert not (kind in SAME_AS and kind in load_signatures()), (
-        f"{kind} has a signature; take `same_as` out of its row in console/model/fault_catalogue"
+        f"{kind} has a signature; take `same_as` out of its row in console/model/fault_types"
     )
 
 

@@ -26,10 +26,9 @@ from console.util.safe_output import clean_line, clean_structure
 from console.util.thread_pool import install_thread_pool
 from console.util.virtual_time import run_in_virtual_time
 
-from .argument_aliases import RenamedOption
-from .help_text import WholeNumber, describe_range
 from .missing_config import mark_config_reported, warn_about_missing_config
-from .option_groups import (
+from .options.argument_aliases import RenamedOption
+from .options.option_groups import (
     DEFAULT_CLUSTER,
     Callback,
     ClusterArgs,
@@ -38,7 +37,8 @@ from .option_groups import (
     collect_options,
     group_options,
 )
-from .standard_streams import get_exit_decision, set_exit_code
+from .output.help_text import WholeNumber, describe_range
+from .output.standard_streams import get_exit_decision, set_exit_code
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -476,7 +476,7 @@ async def start_session(options: Options) -> Session:
     if options.own:
         show_waits(session)
     if options.own and not options.detached:  # A run must be able to report its results after a source change.
-        from console.ui.result_text import preload_rendering
+        from console.ui.results.result_text import preload_rendering
 
         preload_rendering()
         preload_modules("console.reports.result_page", "console.reports.run_report")

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
-from console.model.theme_names import THEME_NAMES
+from console.model.session.theme_names import THEME_NAMES
 from console.settings import ScreenSettings, get_config_path, get_state_dir
 from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
@@ -126,7 +126,7 @@ def show_console(
 
 def _show_prompt(app: ConsoleApp, text: str) -> None:
     """Show a credential plugin's output in the footer, and in full in the timeline."""
-    from console.model.session_events import Noted
+    from console.model.session.session_events import Noted
     from console.session.live import Session
 
     lines = [clean_line(line.strip()) for line in text.splitlines() if line.strip()]

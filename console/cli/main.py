@@ -23,12 +23,12 @@ from console.util.own_process import expand_path_variables, pause_garbage_collec
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
 
-from .argument_aliases import correct_order, describe_misplaced
 from .data_owner import describe_lockout, separate_root_data
 from .missing_config import warn_about_missing_config
-from .option_types import check_values
-from .stale_reports import replace_stale_reports
-from .standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
+from .options.argument_aliases import correct_order, describe_misplaced
+from .options.option_types import check_values
+from .output.stale_reports import replace_stale_reports
+from .output.standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
 
 WANTS_HELP = "wants_help"  # a key of `click.Context.meta`
 CORE_SECTION = "Core"
@@ -44,67 +44,73 @@ IN_EXTRA = ""  # The command's location is in the extras table.
 COMMANDS_BY_SECTION = {
     "Task commands": {
         "demo": (IN_EXTRA, "Run a guided failure demo, step by step."),
-        "cluster": ("cli.cluster:cluster", "Test whether your cluster survives losing a server, a host or a zone."),
-        "app": ("cli.app:app", "Test whether your application survives faults."),
-        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
+        "cluster": (
+            "cli.commands.cluster:cluster",
+            "Test whether your cluster survives losing a server, a host or a zone.",
+        ),
+        "app": ("cli.commands.app:app", "Test whether your application survives faults."),
+        "experiment": ("cli.commands.experiments.experiment:experiment", "Run and check experiments."),
     },
     CORE_SECTION: {
-        "run": ("cli.run:run", "Open the console."),
+        "run": ("cli.commands.run:run", "Open the console."),
         "up": ("platforms.docker.commands:up", "Start the lab and wait until it is ready."),
         "down": ("platforms.docker.commands:down", "Revert active faults, then stop and remove the lab."),
-        "doctor": ("cli.doctor:doctor", "Check prerequisites."),
-        "status": ("cli.status:status", "Show cluster status."),
-        "faults": ("cli.faults:faults", "List fault types and their availability."),
-        "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
-        "revert": ("cli.injections:revert", "Revert one INJECTION, or all your faults from any console."),
+        "doctor": ("cli.commands.doctor:doctor", "Check prerequisites."),
+        "status": ("cli.commands.status:status", "Show cluster status."),
+        "faults": ("cli.commands.faults:faults", "List fault types and their availability."),
+        "inject": ("cli.commands.inject:inject", "Inject KIND on TARGET and exit."),
+        "revert": ("cli.commands.injections:revert", "Revert one INJECTION, or all your faults from any console."),
     },
     "Inspect a cluster": {
-        "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
-        "incidents": ("cli.diagnose:incidents", "List the open incidents."),
-        "diagnose": ("cli.diagnose:diagnose", "Watch for an incident and diagnose it."),
-        "spof": ("cli.spof:spof", "List single points of failure."),
+        "regions": ("cli.commands.regions:regions", "List regions with their leaders and peers."),
+        "incidents": ("cli.commands.diagnose:incidents", "List the open incidents."),
+        "diagnose": ("cli.commands.diagnose:diagnose", "Watch for an incident and diagnose it."),
+        "spof": ("cli.commands.spof:spof", "List single points of failure."),
     },
     "Inject and revert": {
         "allow": ("platforms.processes.commands:allow", "Allow faults in a bare-process cluster."),
-        "load": ("cli.load:load", "Run the built-in workload and print throughput every second."),
-        "injections": ("cli.injections:injections", "List all users' active injections in all known labs."),
-        "arm": ("cli.injections:arm", "Allow injections again after the kill switch."),
-        "verify": ("cli.verify:verify", "Verify recovery after a RUN."),
+        "load": ("cli.commands.load:load", "Run the built-in workload and print throughput every second."),
+        "injections": ("cli.commands.injections:injections", "List all users' active injections in all known labs."),
+        "arm": ("cli.commands.injections:arm", "Allow injections again after the kill switch."),
+        "verify": ("cli.commands.verify:verify", "Verify recovery after a RUN."),
     },
     "Review": {
-        "tickets": ("cli.tickets:tickets", "Manage incident tickets."),
-        "record": ("cli.replay:record", "List recordings."),
-        "replay": ("cli.replay:replay", "Replay a recording."),
-        "search": ("cli.search:search", "Search all stored data for WORDS."),
-        "audit": ("cli.audit:audit", "Read the audit log."),
-        "history": ("cli.history:history", "Check client read/write histories for data loss."),
+        "tickets": ("cli.commands.tickets:tickets", "Manage incident tickets."),
+        "record": ("cli.commands.replay:record", "List recordings."),
+        "replay": ("cli.commands.replay:replay", "Replay a recording."),
+        "search": ("cli.commands.search:search", "Search all stored data for WORDS."),
+        "audit": ("cli.commands.audit:audit", "Read the audit log."),
+        "history": ("cli.commands.history:history", "Check client read/write histories for data loss."),
     },
     "Run as a service": {
         "watch": (IN_EXTRA, "Monitor, diagnose and alert until interrupted."),
         "alerts": (IN_EXTRA, "List and test alert routes for `watch`."),
         "schedule": (IN_EXTRA, "List scheduled `watch` jobs."),
-        "services": ("cli.status:services", "Check the configured services."),
+        "services": ("cli.commands.status:services", "Check the configured services."),
     },
     "Extras": {
         "tutorial": (IN_EXTRA, "Learn the console in five minutes on a simulated cluster."),
         "drill": (IN_EXTRA, "Practice diagnosing faults on the simulator."),
         "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
         "synth": (IN_EXTRA, "Summarize a run or discussion: contradictions, decision."),
-        "report": ("cli.period_report:report", "Print a Markdown report for a period."),
-        "kpi": ("cli.period_report:kpi", "Print KPIs."),
+        "report": ("cli.commands.period_report:report", "Print a Markdown report for a period."),
+        "kpi": ("cli.commands.period_report:kpi", "Print KPIs."),
         "bot": (IN_EXTRA, "Set up Discord and Slack slash commands."),
         "catalogue": (IN_EXTRA, "Test the console against known cluster failure modes."),
     },
     "Maintenance": {
-        "backup": ("cli.backup:backup", "Back up the database to FILE."),
-        "export": ("cli.backup:export", "Export the database as JSON."),
-        "completion": ("cli.completion:completion", "Print the completion script for a shell."),
-        "sim": ("cli.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
-        "dev": ("cli.dev:dev", "Evaluate diagnoses and advice, or build the helper image."),
+        "backup": ("cli.commands.backup:backup", "Back up the database to FILE."),
+        "export": ("cli.commands.backup:export", "Export the database as JSON."),
+        "completion": ("cli.commands.completion:completion", "Print the completion script for a shell."),
+        "sim": ("cli.commands.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
+        "dev": ("cli.commands.dev:dev", "Evaluate diagnoses and advice, or build the helper image."),
     },
 }
 # Legacy top-level aliases for commands in the `dev` group.
-UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("platforms.docker.commands:nettools", "")}
+UNLISTED_COMMANDS = {
+    "eval": ("cli.commands.evaluate:evaluate", ""),
+    "nettools": ("platforms.docker.commands:nettools", ""),
+}
 
 
 def _merge_sections() -> dict[str, tuple[str, str]]:
@@ -165,7 +171,7 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a command and check its values. The error for an unknown command includes a suggestion."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            from .usage_hints import describe_unknown_command
+            from .options.usage_hints import describe_unknown_command
 
             raise click.UsageError(describe_unknown_command(args, COMMANDS, partial(self.get_command, ctx)))
         name, command, arguments = super().resolve_command(ctx, args)
@@ -204,7 +210,7 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
             raise click.UsageError(f"--debug: failed to write the log: {error}") from error
     ctx.call_on_close(warn_about_missing_config)  # A command that loads the file reports it earlier.
     if ctx.invoked_subcommand is None:
-        from .run import run as command
+        from .commands.run import run as command
 
         ctx.invoke(command)
 
@@ -225,7 +231,7 @@ def _check_data_access(ctx: click.Context) -> None:
 def run(arguments: list[str]) -> int:
     """Run a command line and return its exit code. Expected failures print one line on stderr, not a traceback."""
     expand_path_variables()
-    arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.run:run"))
+    arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.commands.run:run"))
     register_environment_secrets()
     out, err = open_standard_streams()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
@@ -265,7 +271,7 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         _print_error(f"{name}: missing command; choose one of: {', '.join(words)} (see --help)")
         return error.exit_code
     except click.NoSuchOption as error:
-        from .usage_hints import describe_unknown_option
+        from .options.usage_hints import describe_unknown_option
 
         _print_error(describe_unknown_option(error))
         return error.exit_code

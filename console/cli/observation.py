@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
-from console.model.sql_evidence import WINDOW_S, SqlMetric
+from console.model.sql.sql_evidence import WINDOW_S, SqlMetric
 from console.util.safe_output import clean_line
 
 from .common import CommandError
@@ -108,7 +108,7 @@ async def wait_for_reachability(session: Observer, timeout_s: float) -> None:
 
 async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERDICT_S) -> None:
     """On a cluster with TiDB, wait until the SQL path looks healthy, or an incident on it has been explained."""
-    from console.model.traffic_source import has_tidb
+    from console.model.clients.traffic_source import has_tidb
 
     def is_decided() -> bool:
         cluster = session.cluster

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from console.model.exit_codes import ExitCode
-from console.model.refusal_code import RefusalCode
+from console.model.injections.refusal_code import RefusalCode
 
 from .common import CommandError
 

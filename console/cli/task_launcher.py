@@ -18,7 +18,7 @@ from console.util.own_process import build_own_command, build_own_environment
 from console.util.structs import replace
 
 from .common import list_platform_options
-from .option_groups import ClusterArgs
+from .options.option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.session.live import Session

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster
-from console.model.fault_record import FaultRecord
+from console.model.injections.fault_record import FaultRecord
 from console.model.vocabulary import FaultType
 from console.suites.app.advice import list_advice
 from console.suites.app.faults import ApplicationFault

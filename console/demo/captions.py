@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.consistency import CheckState, Verdict
-from console.model.fault_catalogue import FAULTS
-from console.model.fault_record import FaultRecord
+from console.model.fault_types import FAULTS
+from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.fault_outcome import FaultOutcome
 from console.util.formatting import find_nearest
 from console.util.safe_output import clean_line

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from console.faults.write_consent import suggest_config_remedy
+from console.faults.safety.write_consent import suggest_config_remedy
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.monitor.impact.reference_rates import is_check_in_baseline
 from console.monitor.impact.thresholds import RELEARN_S
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from console.cli.application_options import ApplicationArgs, ApplicationCommand, add_application, application_options
+from console.cli.commands.completion import DEMO_SCENARIO, TARGET
 from console.cli.common import (
     CommandError,
     Seconds,
@@ -24,17 +24,22 @@ from console.cli.common import (
     show_waits,
     start_session,
 )
-from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
-from console.cli.load_option import add_load_command, load_option
-from console.cli.option_groups import ClusterArgs
-from console.cli.option_types import FREE_TEXT, UserPath
-from console.cli.result_output import print_result, send_run_report
+from console.cli.options.application_options import (
+    ApplicationArgs,
+    ApplicationCommand,
+    add_application,
+    application_options,
+)
+from console.cli.options.load_option import add_load_command, load_option
+from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.output.result_output import print_result, send_run_report
 from console.cli.task_launcher import install_launcher
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
-from console.model.theme_names import THEME_NAMES
+from console.model.session.theme_names import THEME_NAMES
 from console.settings import get_state_dir
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -43,7 +48,7 @@ if TYPE_CHECKING:
     from console.demo.script import Script
     from console.demo.stage import PlayOptions
     from console.demo.tape.recording import ProgressListener, TapeFormat
-    from console.model.session_api import SessionApi
+    from console.model.session.session_api import SessionApi
     from console.model.view import Chapter, View
     from console.monitor.observe.record import FlightRecord
     from console.session.options import Options

@@ -16,24 +16,24 @@ from pathlib import Path
 from msgspec import Struct
 
 from console import __version__
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
-from console.faults.revert_procedure import find_worst_outcome
+from console.faults.revert.revert_procedure import find_worst_outcome
 from console.model.checks import CheckStatus
-from console.model.election_advice import ElectionSettings
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status, find_check_status
 from console.model.fault import Revert
-from console.model.fault_record import FaultRecord
-from console.model.impact_summary import ImpactSummary
-from console.model.listed_rows import DEMO_TITLE_PREFIX
+from console.model.injections.fault_record import FaultRecord
 from console.model.result_summary import Advice, ResultSummary
-from console.model.run_values import RunEvent
+from console.model.results.run_values import RunEvent
+from console.model.servers.election_advice import ElectionSettings
+from console.model.session.listed_rows import DEMO_TITLE_PREFIX
 from console.model.view import Mode, View
 from console.session.live import Session
 from console.storage import Database, runs

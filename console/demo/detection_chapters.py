@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.cluster import format_source
-from console.model.diagnosis import Diagnosis, DiagnosisRun, format_confidence
-from console.model.incident import DetectionSource
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, format_confidence
+from console.model.incidents.incident import DetectionSource
 from console.model.vocabulary import FaultType
 
 from . import captions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
+from console.model.servers.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.monitor.impact.cluster_status import evaluate_shown_regions
 from console.util.formatting import pluralize
 

@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from console.faults.write_consent import suggest_config_remedy
+from console.faults.safety.write_consent import suggest_config_remedy
 from console.model.application import Period
 from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
-from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, count_well
 from console.model.health.component_health import evaluate_components
-from console.model.session_events import Noted
+from console.model.injections.fault_record import FaultRecord
+from console.model.session.session_events import Noted
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import build_outcome
 from console.monitor.impact.lag import (
@@ -27,8 +27,8 @@ from console.monitor.impact.lag import (
 )
 from console.monitor.observe.supervised_source import run_concurrently
 from console.monitor.state.builtin_load import has_client, is_serving_load
-from console.session.application_controller import NotReadyError
-from console.session.load_tool_controller import LoadToolError
+from console.session.clients.application_controller import NotReadyError
+from console.session.clients.load_tool_controller import LoadToolError
 from console.suites.app.result import FaultTrial
 
 from . import captions

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from console.faults import guard
+from console.faults.safety import guard
 from console.model.application import SimulatedKind
-from console.model.fault_catalogue import FAULTS
-from console.model.incident import DetectionSource
+from console.model.fault_types import FAULTS
+from console.model.incidents.incident import DetectionSource
 from console.model.view import ChapterFocus
 from console.session import game_master
 from console.settings import MAX_LIMIT

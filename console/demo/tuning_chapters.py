@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.model.election_advice import LEASE_KEY, TICK_KEY
-from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
+from console.model.servers.election_advice import LEASE_KEY, TICK_KEY
+from console.model.servers.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.monitor.diagnose.election_text import describe_raft_wait, format_setting
 from console.util.formatting import format_duration
 

@@ -9,12 +9,12 @@ from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED
 from console.model.checks import CheckResult, CheckStatus, check_crashes, check_reach, merge_results
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.consistency import Verdict
-from console.model.correct_diagnosis import format_answer_word
-from console.model.election_advice import ElectionSettings
 from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, GateResult, Run, Status
-from console.model.impact_summary import ImpactSummary
-from console.model.refusal_code import RefusalCode
+from console.model.incidents.correct_diagnosis import format_answer_word
+from console.model.injections.refusal_code import RefusalCode
+from console.model.servers.election_advice import ElectionSettings
 from console.util.formatting import compact_units
 from console.util.structs import replace
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
-from console.model.run_behaviour import format_number
-from console.model.run_values import MeasureKey
+from console.model.results.run_behaviour import format_number
+from console.model.results.run_values import MeasureKey
 from console.model.view import Mode
 from console.storage import Database, runs, tickets, watch_news
 from console.storage.runs import StoredRun

@@ -5,8 +5,8 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
-from console.model.campaign import Budget, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample
+from console.model.results.campaign import Budget, CampaignSpending, Slo
 from console.monitor.impact.reference_rates import measure_run_baseline
 
 from .run_state import RunState

@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.model.campaign import STOP_ON, Axes, Budget, Campaign, CampaignItem, Slo, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.results.campaign import STOP_ON, Axes, Budget, Campaign, CampaignItem, Slo, format_item_name
 from console.util.formatting import find_nearest
 from console.util.input import caps, text_file
 

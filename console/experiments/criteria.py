@@ -12,13 +12,13 @@ from msgspec import Struct
 
 from console.model.application import Verification
 from console.model.cluster import Cluster
-from console.model.election_settings import RaftSettings
 from console.model.experiment import CriterionVerdict, Sample, SteadyStateLimits
 from console.model.health.region_health import hash_placement
 from console.model.impact_periods import ImpactType, Source
-from console.model.incident import Incident
-from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_reported_coverage
+from console.model.incidents.incident import Incident
 from console.model.oracles import Oracle
+from console.model.results.measures import SAMPLED_MEASURES, measure_cluster, measure_reported_coverage
+from console.model.servers.election_settings import RaftSettings
 from console.monitor.impact.thresholds import MIN_MISSED_S
 
 from .criterion_metrics import (

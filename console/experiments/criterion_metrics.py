@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED, DataStatus, Verification
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.consistency import CheckState, Verdict
-from console.model.election_settings import RaftSettings
 from console.model.experiment import MeasuredLoad, RunEffects, Sample
 from console.model.health.region_health import MoveSeries
-from console.model.impact_summary import ImpactSummary
 from console.model.oracles import Oracle, OracleResult
+from console.model.servers.election_settings import RaftSettings
 from console.monitor.impact.reference_rates import measure_run_baseline
 
 LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")

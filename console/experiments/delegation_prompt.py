@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.injections import abort_conditions
 from console.tikv.names import ROLES_BY_SELECTOR
 from console.util.safe_output import clean_line, strip_unprintable
 

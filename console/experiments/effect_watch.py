@@ -9,7 +9,7 @@ from console.model.component import Role
 from console.model.experiment import ConnectionErrors, RunEffects, StoreEffect, StoreUse
 from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.health_problems import find_health_problems, is_leaving
-from console.model.measures import measure_store_cpu
+from console.model.results.measures import measure_store_cpu
 from console.model.vocabulary import ClientErrorKind
 from console.util.quantity import parse_size
 

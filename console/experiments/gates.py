@@ -13,7 +13,7 @@ from msgspec import Struct
 from console.model.checks import CheckStatus, check_rollback
 from console.model.consistency import Verdict, format_analysis
 from console.model.experiment import NOT_CHECKED, CriterionVerdict, GateResult
-from console.model.run_values import Gate
+from console.model.results.run_values import Gate
 
 from .run_state import RunState
 

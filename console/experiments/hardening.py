@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.application import Verification
-from console.model.election_advice import (
+from console.model.clients.impact_summary import ImpactSummary
+from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
+from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.servers.election_advice import (
     ElectionSettings,
     advise_on_leases,
     format_range,
     recommend_for_pd,
     recommend_for_stores,
 )
-from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
-from console.model.impact_periods import ImpactPeriod, ImpactType
-from console.model.impact_summary import ImpactSummary
 from console.monitor.impact.thresholds import MAX_TRICKLE_S
 
 from .outage import find_outage

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.impact_summary import ImpactSummary
-from console.model.run_behaviour import format_number
+from console.model.results.run_behaviour import format_number
 from console.monitor.impact.impact_text import describe_impact, format_length
 from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 

@@ -9,16 +9,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from console.model import abort_conditions
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
-from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.experiment import Experiment, RunMark
 from console.model.fault import Refusal
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
+from console.model.injections import abort_conditions
 from console.model.oracles import Oracle
-from console.model.run_values import RunEvent
+from console.model.results.run_values import RunEvent
+from console.model.servers.election_settings import find_slowest, read_raft_settings
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.lag import measure_lag
 from console.monitor.impact.reference_rates import measure_run_baseline
@@ -26,11 +26,11 @@ from console.monitor.observe.supervised_source import run_concurrently
 from console.util.formatting import pluralize
 
 from . import criteria
-from .baseline_phase import BaselinePhase
-from .file_phases import FileHypothesis, FileRollbacks
 from .load_ramp import LoadRamp
-from .method_phase import MethodPhase
-from .recovery_phase import RecoveryPhase
+from .phases.baseline_phase import BaselinePhase
+from .phases.file_phases import FileHypothesis, FileRollbacks
+from .phases.method_phase import MethodPhase
+from .phases.recovery_phase import RecoveryPhase
 from .run_state import POLL_S, RunContext, RunState
 
 ABORT_GRACE_S = 1.0  # Real time that an aborted method gets to stop before its faults are reverted.

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from console.model.application import DataStatus, Verification
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState
 from console.model.crash import Crash
-from console.model.election_settings import RaftSettings
 from console.model.experiment import (
     ExecutedActivity,
     Experiment,
@@ -25,12 +25,12 @@ from console.model.experiment import (
     Step,
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
-from console.model.fault_catalogue import FAULTS
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
-from console.model.refusal_code import RefusalCode
-from console.model.run_values import RunEvent
+from console.model.fault_types import FAULTS
+from console.model.incidents.incident import Incident
+from console.model.injections.refusal_code import RefusalCode
+from console.model.results.run_values import RunEvent
 from console.model.scratch import ServerSetting
+from console.model.servers.election_settings import RaftSettings
 from console.monitor.detect.crashes import ExpectedExit, list_expected_exits
 from console.util.structs import replace
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault import InjectionRequest
-from console.model.fault_catalogue import BACKGROUND_KINDS
+from console.model.fault_types import BACKGROUND_KINDS
 from console.model.oracles import Oracle
 
 from .file_format import EXTENSION_NAME, STALE_READS, build_action

@@ -10,7 +10,7 @@ from console.model.experiment import (
     MAX_DURATION_S,
     Step,
 )
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_quantity
 from console.util.structs import replace

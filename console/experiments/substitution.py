@@ -9,7 +9,7 @@ from typing import Any
 
 from console.util.input.shapes import read_mapping
 
-from .chaoslib_secrets import is_secret
+from .chaoslib.chaoslib_secrets import is_secret
 
 
 class Substitution:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
     CONTEXT_LABELS,
@@ -20,8 +19,9 @@ from console.model.experiment import (
     SteadyStateLimits,
     Step,
 )
-from console.model.experiment_titles import resolve_title
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.injections import abort_conditions
+from console.model.results.experiment_titles import resolve_title
 from console.model.scratch import ScratchSpec, ScratchSpecError, ServerSetting, parse_lab_block, parse_online_settings
 from console.util.formatting import find_nearest
 from console.util.input import text_file

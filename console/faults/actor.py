@@ -20,24 +20,24 @@ from console.model.fault import (
     TransientRefusal,
     describe_transient,
 )
-from console.model.lab_check import LabCheck
+from console.model.injections.refusal_code import RefusalCode
+from console.model.labs.lab_check import LabCheck
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
 from console.model.retry import Backoff
 from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .foreign_faults import check_lab, claim_targets, lacks_marker_api
-from .guard import depends_on_quorum
-from .guard_input_reader import ClusterReader
 from .injection_planner import InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
-from .markers import release_markers
+from .other_users.foreign_faults import check_lab, claim_targets, lacks_marker_api
+from .other_users.markers import release_markers
 from .platform import get_platform
-from .revert_procedure import Progress, RevertPace, find_worst_outcome
-from .revert_scheduler import RevertScheduler, UndoneListener
+from .revert.revert_procedure import Progress, RevertPace, find_worst_outcome
+from .revert.revert_scheduler import RevertScheduler, UndoneListener
+from .safety.guard import depends_on_quorum
+from .safety.guard_input_reader import ClusterReader
 
 MAX_PLAN_DELAY_S = 2.0  # On a busy host, monitoring may be fresh only briefly.
 _KILL_SWITCH_REFUSAL = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")

@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from console.model.builtin_load import is_load_run
+from console.model.clients.builtin_load import is_load_run
 from console.model.fault import Injection, InjectionEvent
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
 from console.util.structs import replace
 
-from .builtin_load import find_kind
+from .cross_platform.builtin_load import find_kind
+from .cross_platform.log_limit import shorten_logs
 from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
-from .log_limit import shorten_logs
 from .pd.admin import expect_cluster
 from .pd.down_time import shorten_down_time
 from .registry import Registry

@@ -13,7 +13,7 @@ from console.tikv.command_line import list_advertised_addresses
 
 from .lab import Lab, select_active
 from .pd.admin import build_identity, retry_transient
-from .write_consent import WriteConsent, Writer, request_consent
+from .safety.write_consent import WriteConsent, Writer, request_consent
 
 PROOF_TIMEOUT_S = 20.0
 _CLIENT_PORT = int(PD_PORT.partition("/")[0])

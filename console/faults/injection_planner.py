@@ -11,9 +11,8 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from console.model.builtin_load import LOAD_COMPONENT
+from console.model.clients.builtin_load import LOAD_COMPONENT
 from console.model.component import SERVER_ROLES, Role
-from console.model.domains import DomainType
 from console.model.fault import (
     DOMAIN,
     FAR_SIDE,
@@ -27,11 +26,12 @@ from console.model.fault import (
     Target,
     TransientRefusal,
 )
-from console.model.fault_catalogue import FAULTS
-from console.model.locations import map_locations
-from console.model.measures import describe_load
+from console.model.fault_types import FAULTS
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
+from console.model.results.measures import describe_load
+from console.model.servers.domains import DomainType
+from console.model.servers.locations import map_locations
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
@@ -40,21 +40,22 @@ from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.names import PLACE_PATTERN
 from console.util.structs import replace
 
-from . import guard, revert_procedure
-from .builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
-from .expected_clients import predict_client_impact
-from .expected_effect import predict_effect, read_use
-from .foreign_faults import build_markers, select_claims
-from .guard import GuardInput
-from .guard_input_reader import ClusterReader, GuardInputReader
+from .cross_platform.builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
+from .cross_platform.log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl
 from .left_out import list_left_out
-from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
-from .markers import Marker
+from .other_users.foreign_faults import build_markers, select_claims
+from .other_users.markers import Marker
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
 from .platform import get_platform
+from .preview.expected_clients import predict_client_impact
+from .preview.expected_effect import predict_effect, read_use
+from .revert import revert_procedure
+from .safety import guard
+from .safety.guard import GuardInput
+from .safety.guard_input_reader import ClusterReader, GuardInputReader
 from .store_directories import describe_separate_logs
 from .store_status import read_reserve
 from .target_selection import SelectorError

@@ -15,15 +15,15 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
 from console.model.platform import PlatformError
-from console.model.store_return import StoreSigns, find_missing_sign
+from console.model.servers.store_return import StoreSigns, find_missing_sign
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
-from .expected_symptoms import describe_symptoms
 from .lab import Lab
 from .pd.admin import find_leader
+from .preview.expected_symptoms import describe_symptoms
 
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)

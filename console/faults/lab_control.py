@@ -13,15 +13,15 @@ from typing import Any
 from msgspec import Struct
 
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal, UnansweredPreflight
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
 from console.storage import Database, StorageError
-from console.storage.audit import AuditTrail
+from console.storage.audit_log.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 
-from .builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
+from .cross_platform.builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
 from .kind import NOT_IN_SCRATCH, FaultKind, add_host_name
 from .lab import Lab
 from .load_generator import set_load

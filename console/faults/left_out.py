@@ -10,15 +10,15 @@ from collections.abc import Collection
 
 from console.model.cluster import PdStore
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
-from console.model.domains import DomainType, normalize_domain_name
 from console.model.health.health_problems import TOMBSTONE_STATE
-from console.model.locations import map_zones
 from console.model.platform import PlatformError
+from console.model.servers.domains import DomainType, normalize_domain_name
+from console.model.servers.locations import map_zones
 from console.tikv.address import AddressBook
 from console.util.safe_output import clean_line
 
-from .guard import GuardInput
 from .lab import Lab
+from .safety.guard import GuardInput
 
 _UNLISTED_SQL_SERVERS = "any TiDB server that PD failed to list"
 

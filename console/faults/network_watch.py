@@ -8,12 +8,12 @@ from msgspec import Struct
 
 from console.model.cluster import PATH_KIND, Cluster
 from console.model.component import SERVER_ROLES
-from console.model.incident import Finding
+from console.model.incidents.incident import Finding
 from console.model.observation import Observation
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.monitor.observe.instance_source import SourceSink
 
-from .guard import describe_forbidden
+from .safety.guard import describe_forbidden
 
 
 class NetworkWatch(Struct, frozen=True):

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from console.model.component import Role
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
-from console.model.placement import PlacedStore, Placement, RegionPeers, RuleRange
 from console.model.platform import PlatformError
-from console.model.store_return import SERVING_STATES
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RuleRange
+from console.model.servers.store_return import SERVING_STATES
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at, replace_shared_names
 from console.tikv.pd_client import PdClient

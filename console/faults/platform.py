@@ -15,7 +15,7 @@ from typing import Any, Generic
 from msgspec import Struct, field
 
 from console.model.exit_codes import ExitCode
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import (
     DEFAULT_PLATFORM,
     OpenError,
@@ -37,7 +37,12 @@ from .scratch.host import ScratchHost
 NOT_OFFERED = "this platform does not support it"
 # The modules that a revert on any platform may import on first use, directly or through the standard library.
 _LAZY_MODULES = (
-    *("console.util.quantity", "console.util.redaction", "console.util.secret_names", "console.model.abort_conditions"),
+    *(
+        "console.util.quantity",
+        "console.util.redaction",
+        "console.util.secret_names",
+        "console.model.injections.abort_conditions",
+    ),
     *("console.util.input.toml_text", "console.util.input.yaml_text", "ctypes", "difflib", "psutil", "yaml"),
     *("encodings.ascii", "encodings.idna", "encodings.latin_1", "encodings.utf_8_sig", "encodings.unicode_escape"),
 )

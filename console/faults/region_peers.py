@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.placement import RegionPeers, RegionVoters
+from console.model.servers.placement import RegionPeers, RegionVoters
 from console.tikv.pd_client import PdClient
 from console.tikv.pd_responses import ResponseError, reduce_count
 from console.tikv.region_responses import covers_key_space, parse_region_voters

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.versions import VOLATILE_SETTINGS, parse_version
+from console.model.servers.versions import VOLATILE_SETTINGS, parse_version
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.monitor.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 from console.util.input.shapes import read_mapping

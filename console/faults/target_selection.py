@@ -7,7 +7,7 @@
     hottest-store             the store with the most requests, according to PD
     store-of-region:7         the store that leads region 7; stores-of-region:7 selects all stores with a peer
     host:b, host:any          all eligible instances on that host, or on a random host
-    zone:a, zone:any          the same for a zone; zone:east/z1 if its name repeats (see `model/locations.py`)
+    zone:a, zone:any          the same for a zone; zone:east/z1 if its name repeats (see `model/servers/locations.py`)
     zone=a                    all eligible instances with that label
     n-1, n-2                  one or two random stores (PD members, if the fault cannot target stores)
     40%                       that percentage of the stores, rounded down, but at least one
@@ -33,8 +33,8 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.domains import DomainType, describe_ambiguity, normalize_domain_name
-from console.model.locations import map_locations, map_zones
+from console.model.servers.domains import DomainType, describe_ambiguity, normalize_domain_name
+from console.model.servers.locations import map_locations, map_zones
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import (
     ALL_BUT_PATTERN,

@@ -6,7 +6,7 @@ import asyncio
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.versions import list_limitations
+from console.model.servers.versions import list_limitations
 from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 

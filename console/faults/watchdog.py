@@ -20,7 +20,8 @@ from pathlib import Path
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState
 from console.model.platform import PlatformError
 from console.settings import Settings, SettingsError, load_settings
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.journal import Journal
 from console.storage.leases import (
     CONSOLE_LEASE,
@@ -34,11 +35,11 @@ from console.storage.leases import (
 )
 from console.util.thread_pool import install_thread_pool
 
-from . import revert_procedure
 from .lab import Lab
 from .platform import find_platform
-from .revert_scheduler import describe_expiry, is_expired
-from .watchdog_process import LOG_NAME, WatchdogProcess, open_log, spawn_watchdog
+from .revert import revert_procedure
+from .revert.revert_scheduler import describe_expiry, is_expired
+from .revert.watchdog_process import LOG_NAME, WatchdogProcess, open_log, spawn_watchdog
 
 POLL_S = 1.0
 LEASE_S = 15.0

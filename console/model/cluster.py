@@ -12,17 +12,17 @@ from typing import Any
 from msgspec import Struct
 
 from .application import ApplicationState
+from .clients.reads import OwnReads
 from .component import Role
 from .consistency import CheckState
 from .crash import Crash
-from .domains import LabelPairs
-from .error_codes import ErrorCodes
-from .incident import DetectionSource
+from .incidents.incident import DetectionSource
 from .load_tool import LoadToolState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
-from .reads import OwnReads
-from .sql_evidence import SqlEvidence
+from .servers.domains import LabelPairs
+from .sql.error_codes import ErrorCodes
+from .sql.sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
 
 PATH_KIND = "path"

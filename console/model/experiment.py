@@ -17,7 +17,7 @@ from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
 from .impact_periods import ImpactPeriod
-from .run_values import RunEvent
+from .results.run_values import RunEvent
 from .scratch import ScratchSpec, ServerSetting
 from .vocabulary import ClientErrorKind
 

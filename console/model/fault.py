@@ -15,10 +15,10 @@ from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role, format_names
-from .domains import normalize_selector
 from .health.component_status import IMPAIRED, ComponentStatus
+from .injections.refusal_code import RefusalCode
 from .labeled_enum import LabeledEnum
-from .refusal_code import RefusalCode
+from .servers.domains import normalize_selector
 from .vocabulary import FaultType
 
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
@@ -168,7 +168,9 @@ class InjectionRequest(Struct, frozen=True):
     whole_cluster: bool = False  # lifts the blast radius limit; scratch labs only
     exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
     alongside: tuple[str, ...] = ()  # extends `exceed_limit`: the faulted components that the user saw when confirming
-    servers: tuple[str, ...] = ()  # the members of a site from `model/sites.py`, which the selector cannot resolve
+    servers: tuple[
+        str, ...
+    ] = ()  # the members of a site from `model/servers/sites.py`, which the selector cannot resolve
     is_secret: bool = False  # other users are not shown the fault's type and targets
 
 

@@ -11,8 +11,8 @@ from msgspec import Struct
 from console.util.structs import replace
 
 from .application import Period
-from .error_codes import ErrorCodes
 from .load_tool import ToolFailure
+from .sql.error_codes import ErrorCodes
 
 
 class Source(StrEnum):

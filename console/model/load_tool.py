@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from .error_codes import ErrorCodes
+from .sql.error_codes import ErrorCodes
 
 STATE_KIND = "state"  # observation kind
 

@@ -14,9 +14,9 @@ from msgspec import Struct
 from console.util.finite_number import read_finite
 
 from .application import APPLICATION
+from .clients.reads import READER
 from .crash import CRASH_LOG_KIND
 from .labeled_enum import LabeledEnum
-from .reads import READER
 
 
 class Observation(Struct, frozen=True):

@@ -15,7 +15,13 @@ from msgspec import Struct
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults, build_tidb_defaults
+from .labs.lab_sizing import (
+    DEFAULT_BUDGET,
+    MemoryBudget,
+    build_member_defaults,
+    build_store_defaults,
+    build_tidb_defaults,
+)
 
 DEFAULT_STORES = 3
 MAX_STORES = 9

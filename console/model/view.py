@@ -7,17 +7,17 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from .checklist import Checklist
-from .client_impact import ClientImpact
+from .clients.client_impact import ClientImpact
 from .cluster import EMPTY_MAPPING, Cluster
-from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
-from .fault_record import FaultRecord
 from .health.cluster_level import Level
-from .incident import Incident
-from .lab_check import ForeignFault
+from .incidents.diagnosis import Diagnosis, DiagnosisRun
+from .incidents.incident import Incident
+from .injections.fault_record import FaultRecord
 from .labeled_enum import LabeledEnum
+from .labs.lab_check import ForeignFault
 from .result_summary import ResultSummary
+from .results.checklist import Checklist
 
 SIMULATED_SOURCE = "simulated"  # timeline source for simulator events
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the first two are worth the most points

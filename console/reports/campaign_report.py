@@ -9,10 +9,10 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Status, label_status
-from console.model.run_values import BudgetPart
+from console.model.results.campaign import CampaignSpending, CampaignState, ItemState
+from console.model.results.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun

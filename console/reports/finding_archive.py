@@ -20,7 +20,7 @@ import yaml
 from msgspec import Struct
 
 from console.model.experiment import Run
-from console.model.run_values import RunEvent
+from console.model.results.run_values import RunEvent
 from console.util.formatting import format_table_head, format_utc
 from console.util.safe_output import clean_line, clean_lines, clean_structure, escape_markdown, escape_markdown_cell
 

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from console.model.application import APPLICATION
+from console.model.clients.impact_summary import ImpactSummary
+from console.model.clients.reads import READER
 from console.model.cluster import format_source
-from console.model.diagnosis import Diagnosis
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.diagnosis import Diagnosis
+from console.model.incidents.incident import DetectionSource, Finding
+from console.model.incidents.ticket import WHOLE_CLUSTER
 from console.model.observation import BUILTIN_LOAD, CONSOLE, DOCKER, LAB, LOAD_TOOL, YCSB, Observation
-from console.model.reads import READER
-from console.model.ticket import WHOLE_CLUSTER
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.monitor.observe.record import FlightRecord
 from console.monitor.observe.record_truth import list_injections

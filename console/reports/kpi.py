@@ -13,8 +13,15 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.component import natural_sort_key
-from console.model.listed_rows import Kpi, KpiResult
-from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, TicketState, parse_lost_operations
+from console.model.incidents.ticket import (
+    Ticket,
+    TicketAct,
+    TicketEntry,
+    TicketEvent,
+    TicketState,
+    parse_lost_operations,
+)
+from console.model.session.listed_rows import Kpi, KpiResult
 from console.model.vocabulary import Trait, list_symptoms
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun

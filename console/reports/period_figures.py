@@ -12,10 +12,10 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from console.model.listed_rows import Kpi, KpiResult
-from console.model.ticket import Ticket, TicketEntry
+from console.model.incidents.ticket import Ticket, TicketEntry
+from console.model.session.listed_rows import Kpi, KpiResult
 from console.storage import Database, drill_attempts, runs, tickets, watch_log
-from console.storage.audit_rows import (
+from console.storage.audit_log.audit_rows import (
     CONTRADICTIONS_FOUND,
     CONTRADICTIONS_SETTLED,
     FORGED_ACTION,

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.model.listed_rows import Kpi
+from console.model.session.listed_rows import Kpi
 from console.storage.runs import StoredRun
 from console.util.formatting import format_table_head, format_utc_date, pluralize
 from console.util.safe_output import escape_markdown_cell

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.diagnosis import Hypothesis
-from console.model.incident import DetectionSource
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import DetectionSource
+from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry
 from console.model.observation import DOCKER
-from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.monitor.impact.impact_text import describe_impact
 from console.util.formatting import format_duration, format_table_head, format_utc, format_utc_clock, format_utc_date
 from console.util.safe_output import escape_markdown, escape_markdown_cell

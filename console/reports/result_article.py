@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from xml.etree.ElementTree import Element
 
-from console.model.checklist import LIMIT_POSITION, Checklist, ChecklistRow, Facts
 from console.model.checks import CheckResult, CheckStatus
 from console.model.result_summary import Advice, ResultSummary
+from console.model.results.checklist import LIMIT_POSITION, Checklist, ChecklistRow, Facts
 from console.util.formatting import format_utc, join_words
 
 from .markup import OwnText

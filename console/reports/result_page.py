@@ -11,9 +11,9 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 from console import __version__
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
-from console.model.run_behaviour import format_number
-from console.model.run_facts import PHASES
-from console.model.run_values import MeasureKey, RunEvent
+from console.model.results.run_behaviour import format_number
+from console.model.results.run_facts import PHASES
+from console.model.results.run_values import MeasureKey, RunEvent
 from console.storage.runs import StoredRun
 from console.util.formatting import compact_units, format_quantity
 from console.util.structs import replace

@@ -9,10 +9,10 @@ from xml.etree.ElementTree import Element, indent, tostring
 
 from msgspec import Struct, field
 
-from console.model.campaign import CampaignState
-from console.model.checklist import Checklist
 from console.model.exit_codes import ExitCode
 from console.model.experiment import is_waived
+from console.model.results.campaign import CampaignState
+from console.model.results.checklist import Checklist
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code

@@ -15,10 +15,10 @@ from msgspec import Struct
 from console.model.component import Role
 from console.model.experiment import Status, shorten_status
 from console.model.fault import Outcome
-from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
-from console.model.run_behaviour import format_number
-from console.model.run_facts import PHASES, RunFacts
-from console.model.run_values import MeasureKey
+from console.model.results.run_behaviour import format_number
+from console.model.results.run_facts import PHASES, RunFacts
+from console.model.results.run_values import MeasureKey
+from console.model.session.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.storage.runs import StoredRun
 from console.tikv.names import guess_role
 from console.util.formatting import compact_units, format_table_head, format_utc, join_words

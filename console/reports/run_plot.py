@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
 from xml.etree.ElementTree import Element, tostring
 
-from console.model.run_facts import RunFacts
-from console.model.run_values import RunEvent
+from console.model.results.run_facts import RunFacts
+from console.model.results.run_values import RunEvent
 
 from .markup import OwnText
 from .markup import build_element as tag

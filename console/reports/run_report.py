@@ -12,9 +12,9 @@ from console.model.consistency import CheckState, format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
 from console.model.impact_periods import Source
-from console.model.incident import DetectionSource
-from console.model.run_behaviour import format_number, summarize_behaviour
-from console.model.run_values import Gate, RunEvent
+from console.model.incidents.incident import DetectionSource
+from console.model.results.run_behaviour import format_number, summarize_behaviour
+from console.model.results.run_values import Gate, RunEvent
 from console.util.formatting import compact_units, format_table_head, format_utc, pluralize
 from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
 

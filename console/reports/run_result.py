@@ -7,17 +7,17 @@ import statistics
 from collections.abc import Sequence
 from itertools import pairwise
 
-from console.model.checklist import Checklist, ScenarioChart
 from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, find_check_status
 from console.model.fault import Outcome
-from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.injections.fault_record import FaultRecord
 from console.model.result_summary import REVERT_STEP, ResultSummary
-from console.model.run_facts import RunFacts
-from console.model.run_values import Gate, RunEvent
+from console.model.results.checklist import Checklist, ScenarioChart
+from console.model.results.run_facts import RunFacts
+from console.model.results.run_values import Gate, RunEvent
 from console.model.view import ChartMark, ResultRow
 from console.monitor.impact.fault_outcome import build_outcome
 from console.storage.runs import StoredRun

@@ -11,8 +11,8 @@ from email.utils import format_datetime, make_msgid
 from msgspec import Struct
 
 from console.model.experiment import Status
-from console.model.listed_rows import TrialOutcome
-from console.model.ticket import TicketState
+from console.model.incidents.ticket import TicketState
+from console.model.session.listed_rows import TrialOutcome
 from console.storage import Database, runs, trials, watch_log
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult

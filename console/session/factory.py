@@ -17,7 +17,7 @@ from console.model.platform import (
     KUBE_SCHEME,
     OpenError,
 )
-from console.model.session_events import Noted
+from console.model.session.session_events import Noted
 from console.model.view import SIMULATED_SOURCE, Mode
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.clock import Clock
@@ -33,7 +33,7 @@ from console.tikv.tls import TlsError
 from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
 
-from .flight_recorder import Recording, remove_old_records
+from .history.flight_recorder import Recording, remove_old_records
 from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
 from .lab_supervisor import LabSupervisor, LeaseHeldError
 from .live import Session

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from console.faults.foreign_faults import list_foreign_faults
-from console.model.lab_check import ForeignFault
+from console.faults.other_users.foreign_faults import list_foreign_faults
+from console.model.labs.lab_check import ForeignFault
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.tikv.pd_client import PdClient

@@ -10,10 +10,10 @@ import random
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from console.model.component import Role
-from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
-from console.model.fault_catalogue import FAULTS, PD_WIDE_FAULTS
-from console.model.refusal_code import RefusalCode
+from console.model.fault_types import FAULTS, PD_WIDE_FAULTS
+from console.model.incidents.correct_diagnosis import is_usually_invisible
+from console.model.injections.refusal_code import RefusalCode
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultType
 from console.util.structs import replace

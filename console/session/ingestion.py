@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.monitor.observe.record import TIME_DIGITS
 from console.monitor.observe.supervised_source import clean_observation
 
+from .diagnosis.verdict import find_earlier_start
 from .parts import SessionParts
 from .sinks import IncidentChanges
-from .verdict import find_earlier_start
 
 YOUNG_INCIDENT_S = 120.0  # stop polling regions for older incidents, which can stay open for days
 

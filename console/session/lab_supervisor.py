@@ -9,11 +9,11 @@ from collections.abc import Coroutine
 from typing import Any, Protocol
 
 from console.faults.actor import Actor
-from console.faults.markers import release_markers
+from console.faults.other_users.markers import release_markers
 from console.faults.platform import Sweep, describe_sweep, get_platform, list_swept_injections
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import PlatformError
-from console.model.session_events import Noted, Reverted, SessionEvent
+from console.model.session.session_events import Noted, Reverted, SessionEvent
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import (

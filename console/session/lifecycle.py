@@ -11,9 +11,9 @@ from console.model.fault import Revert
 from console.model.platform import PlatformError
 from console.monitor.diagnose.signatures import load_tables
 
+from .history.watch_log import WatchLog
 from .lab_opening import preload_reverts
 from .parts import SessionParts
-from .watch_log import WatchLog
 
 CLEANUP_TIMEOUT_S = 8.0  # time allowed for removing helper containers
 

@@ -9,12 +9,12 @@ from typing import Any, cast
 
 from console.extras import load_extra
 from console.model.crash import Crash
-from console.model.election_settings import RaftSettings
 from console.model.fault import Revert
-from console.model.fault_record import list_injected_since
+from console.model.injections.fault_record import list_injected_since
 from console.model.observation import Observation
-from console.model.session_api import AdvisorApi, Demo, SessionApi
-from console.model.session_events import Noted
+from console.model.servers.election_settings import RaftSettings
+from console.model.session.session_api import AdvisorApi, Demo, SessionApi
+from console.model.session.session_events import Noted
 from console.model.view import Chapter, ComponentDetails, View
 from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.util.own_process import BEAT_S

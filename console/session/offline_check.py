@@ -6,11 +6,16 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from console.faults.foreign_faults import CHECK_TIMEOUT_S, check_lab, describe_unchecked, list_foreign_faults
 from console.faults.lab import Lab
-from console.faults.markers import delete_marker
+from console.faults.other_users.foreign_faults import (
+    CHECK_TIMEOUT_S,
+    check_lab,
+    describe_unchecked,
+    list_foreign_faults,
+)
+from console.faults.other_users.markers import delete_marker
 from console.model.component import SERVER_ROLES
-from console.model.lab_check import LabCheck
+from console.model.labs.lab_check import LabCheck
 from console.model.platform import (
     EmptyPlatformError,
     NoClusterError,
@@ -21,7 +26,7 @@ from console.model.platform import (
 )
 from console.settings import get_state_dir
 from console.storage import Database
-from console.storage.audit import AuditTrail
+from console.storage.audit_log.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.journal import Journal
 from console.storage.labs import KnownLab

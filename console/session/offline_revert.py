@@ -10,17 +10,17 @@ import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from console.faults import revert_procedure
 from console.faults.lab import Lab
-from console.faults.markers import release_markers
+from console.faults.other_users.markers import release_markers
 from console.faults.platform import describe_sweep, find_platform, get_platform, list_swept_injections
+from console.faults.revert import revert_procedure
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.fault import Injection, InjectionState, Refusal, Revert, select_fault
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import MEMBERS_MARK, PlatformError
-from console.model.refusal_code import RefusalCode
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
-from console.storage.audit import AuditTrail
+from console.storage.audit_log.audit import AuditTrail
 from console.storage.check_keys import forget_keys
 from console.storage.database import open_database
 from console.storage.fault_times import end_reverted_tickets

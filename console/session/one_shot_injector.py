@@ -14,9 +14,9 @@ from console.faults.injection_planner import build_refused_preview
 from console.faults.lab import Lab
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.model.observation import Observation
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.plan import Plan, Sources
 from console.monitor.observe.supervised_source import clean_observation

@@ -8,15 +8,13 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-from console.faults.builtin_load import BUILTIN_LOAD_KINDS
+from console.faults.cross_platform.builtin_load import BUILTIN_LOAD_KINDS
 from console.faults.injection_planner import build_refused_preview, refuse_unchecked
 from console.faults.platform import get_platform
-from console.faults.revert_procedure import describe_early_end, find_worst_outcome
-from console.faults.revert_scheduler import describe_expiry
-from console.model import abort_conditions
-from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
+from console.faults.revert.revert_procedure import describe_early_end, find_worst_outcome
+from console.faults.revert.revert_scheduler import describe_expiry
+from console.model.clients.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
 from console.model.cluster import Cluster
-from console.model.diagnosis import RULES_AUTHOR
 from console.model.fault import (
     ASKED_FOR,
     Availability,
@@ -31,12 +29,14 @@ from console.model.fault import (
     select_fault,
 )
 from console.model.health.component_health import is_load_running
-from console.model.lab_check import LabCheck
+from console.model.incidents.diagnosis import RULES_AUTHOR
+from console.model.injections import abort_conditions
+from console.model.injections.refusal_code import RefusalCode
+from console.model.labs.lab_check import LabCheck
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
 from console.model.retry import Backoff
-from console.model.session_api import RefusedError
-from console.model.session_events import (
+from console.model.session.session_api import RefusedError
+from console.model.session.session_events import (
     FaultRemoved,
     Injected,
     Noted,
@@ -52,16 +52,16 @@ from console.util.correlation import correlate_call, get_correlation_id, use_cor
 from console.util.structs import replace
 
 from . import game_master
-from .application_controller import find_unready_refusal
-from .check_controller import CheckController
-from .diagnoser import Diagnoser
-from .load_controller import LoadController
-from .load_tool_controller import LoadToolController
-from .records.tracker import FaultTracker
+from .clients.application_controller import find_unready_refusal
+from .clients.check_controller import CheckController
+from .clients.load_controller import LoadController
+from .clients.load_tool_controller import LoadToolController
+from .clients.workload_switch import WorkloadSwitch
+from .diagnosis.diagnoser import Diagnoser
+from .diagnosis.verdict import score_diagnosis
+from .fault_records.tracker import FaultTracker
 from .resources import SessionResources
 from .task_controller import TaskController
-from .verdict import score_diagnosis
-from .workload_switch import WorkloadSwitch
 
 REVERTING_STATE = InjectionState.REVERTING
 # The timeline text and revert reason for a revert that must be repeated.

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from console.model.election_settings import PdSettings, RaftSettings
 from console.model.platform import format_kube_address
+from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.settings import ApplicationSettings, Settings, get_config_path, get_state_dir
 
 SIMULATED_STORES = 3

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from console.faults.actor import Actor
 from console.model.cluster import Cluster
 from console.model.fault import Injection
-from console.model.session_events import SessionEvent
+from console.model.session.session_events import SessionEvent
 from console.model.view import Mode
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.monitor.observe.clock import Clock
@@ -16,28 +16,28 @@ from console.monitor.observe.supervised_source import Tasks
 from console.settings import Settings
 from console.storage import Database
 
-from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
-from .check_controller import CheckController
-from .deciding_tests import DecidingTests
-from .diagnoser import Diagnoser, ModelTools
-from .diagnosis_policy import DiagnosisPolicy
-from .flight_recorder import Recording
+from .clients.application_controller import ApplicationController
+from .clients.check_controller import CheckController
+from .clients.load_controller import LoadController
+from .clients.load_tool_controller import LoadToolController
+from .clients.own_reads import ReadingSupervisor
+from .clients.stuck_client import ClientRestarter
+from .diagnosis.deciding_tests import DecidingTests
+from .diagnosis.diagnoser import Diagnoser, ModelTools
+from .diagnosis.diagnosis_policy import DiagnosisPolicy
+from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
+from .history.flight_recorder import Recording
+from .history.lookups import Lookups
+from .history.ticket_writer import TicketWriter
+from .history.watch_feeds import RepositoryFeed, UnsentAlertFeed
 from .instance_details import ComponentInspector, UsageHistory
-from .load_controller import LoadController
-from .load_tool_controller import LoadToolController
-from .lookups import Lookups
 from .operations import Operations
-from .own_reads import ReadingSupervisor
-from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import Sinks
 from .sql_monitor import SqlMonitor
-from .stuck_client import ClientRestarter
-from .ticket_writer import TicketWriter
 from .timeline import Timeline
-from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
 @dataclass(eq=False, kw_only=True)

@@ -11,9 +11,9 @@ import msgspec
 
 from console.faults.actor import Actor
 from console.model.application import SimulatedKind
-from console.model.builtin_load import BuiltinLoadState
+from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
-from console.model.election_settings import RaftSettings
+from console.model.servers.election_settings import RaftSettings
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.clock import Clock
@@ -23,7 +23,7 @@ from console.storage import Database
 from console.workloads.builtin.config import LoadConfig, start_load_process
 from console.workloads.consistency.config import CheckConfig, RunningClient, start_check_process
 
-from .flight_recorder import Recording
+from .history.flight_recorder import Recording
 from .lab_supervisor import LabSupervisor
 
 if TYPE_CHECKING:

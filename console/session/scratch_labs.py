@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator
 from msgspec import to_builtins
 
 from console.faults.platform import find_platform
+from console.faults.revert.watchdog_process import open_log
 from console.faults.scratch import lifecycle
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.lifecycle import ScratchRequest
@@ -30,9 +31,8 @@ from console.faults.scratch.record import (
     try_lock,
     write_record,
 )
-from console.faults.watchdog_process import open_log
 from console.settings import get_state_dir
-from console.storage import audit
+from console.storage.audit_log import audit
 from console.storage.database import DATABASE_FILE, open_database
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from console.model.listed_rows import ServiceState, ServiceStatus
+from console.model.session.listed_rows import ServiceState, ServiceStatus
 from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.settings import Settings
 from console.util.data_folder import refuse_link

@@ -8,9 +8,9 @@ from typing import Any
 
 from console.model.cluster import EMPTY_MAPPING
 from console.model.fault import DOMAIN, FAR_SIDE, Injection
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.observation import LAB, Observation
-from console.model.session_events import (
+from console.model.session.session_events import (
     DiagnosisDone,
     FaultRemoved,
     IncidentChange,
@@ -25,7 +25,7 @@ from console.model.session_events import (
     Sink,
 )
 
-from .flight_recorder import Recording
+from .history.flight_recorder import Recording
 
 LOG = logging.getLogger(__name__)
 ATTEMPT_KIND = "attempt"  # observation kind for an injection that failed or was reverted before completing

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from console.model.clients.traffic_source import has_tidb
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
-from console.model.session_events import Noted, SessionEvent
-from console.model.sql_evidence import (
+from console.model.session.session_events import Noted, SessionEvent
+from console.model.sql.sql_evidence import (
     INSPECTION_KIND,
     LOGIN_KIND,
     MAX_ITEMS,
@@ -29,7 +30,6 @@ from console.model.sql_evidence import (
     SqlProbeRound,
     describe_login_problem,
 )
-from console.model.traffic_source import has_tidb
 from console.monitor.diagnose.sql.causes import is_sql_incident
 from console.monitor.observe.plan import Sources
 from console.monitor.observe.supervised_source import Emit

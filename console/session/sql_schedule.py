@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 
-from console.model.sql_causes import LOCK_ERRORS, find_error_group
-from console.model.sql_evidence import InspectionTopic, SqlMetric, SqlRates
+from console.model.sql.sql_causes import LOCK_ERRORS, find_error_group
+from console.model.sql.sql_evidence import InspectionTopic, SqlMetric, SqlRates
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS
 
 LOGIN_PERIOD_S = 60.0  # A successful login resets the account's count of failed logins, which weakens its lockout.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from typing import Protocol
 
-from console.model.checklist import Checklist
-from console.model.session_api import RefusedError
-from console.model.tasks import Task, TaskPlan
+from console.model.results.checklist import Checklist
+from console.model.session.session_api import RefusedError
+from console.model.session.tasks import Task, TaskPlan
 from console.model.view import View
 from console.util.structs import replace
 

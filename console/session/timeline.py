@@ -9,16 +9,24 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, is_instance_source
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.error_text import describe_failure
 from console.model.fault import Outcome
-from console.model.fault_record import FaultRecord
+from console.model.injections.fault_record import FaultRecord
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
 from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
-from console.model.session_events import FaultRemoved, Noted, Refused, RevertBegun, Reverted, RunEnded, SessionEvent
+from console.model.session.session_events import (
+    FaultRemoved,
+    Noted,
+    Refused,
+    RevertBegun,
+    Reverted,
+    RunEnded,
+    SessionEvent,
+)
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.model.vocabulary import Symptom
 from console.monitor.impact.lag import (
@@ -30,7 +38,7 @@ from console.util.private_text import hide_private
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .records.events import FINDING_SOURCE, list_record_events
+from .fault_records.events import FINDING_SOURCE, list_record_events
 
 MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # long enough for a revert result that ends with a command to copy

@@ -5,13 +5,13 @@ from __future__ import annotations
 from console.model.cluster import Cluster
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
-from console.model.lab_check import ForeignFault
+from console.model.labs.lab_check import ForeignFault
 from console.model.view import Chapter, View
 from console.util.private_text import hide_private
 from console.util.structs import replace
 
+from .fault_records.rendering import apply_records
 from .parts import SessionParts
-from .records.rendering import apply_records
 
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
 

@@ -3,39 +3,39 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.diagnosis import DiagnosisRun
+from console.model.incidents.diagnosis import DiagnosisRun
 from console.model.observation import Observation
-from console.model.session_events import DiagnosisDone, Noted
+from console.model.session.session_events import DiagnosisDone, Noted
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.observe.plan import Sources
 from console.monitor.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
-from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
-from .check_controller import CheckController
-from .deciding_tests import DecidingTests
-from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
-from .diagnosis_policy import DiagnosisPolicy
+from .clients.application_controller import ApplicationController
+from .clients.check_controller import CheckController
+from .clients.load_controller import LoadController
+from .clients.load_tool_controller import LoadToolController
+from .clients.own_reads import ReadingSupervisor
+from .clients.stuck_client import ClientRestarter
+from .diagnosis.deciding_tests import DecidingTests
+from .diagnosis.diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
+from .diagnosis.diagnosis_policy import DiagnosisPolicy
+from .diagnosis.sql_tool import SqlTool
+from .fault_records.impact import align_ended_incidents
+from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
+from .history.lookups import Lookups
+from .history.ticket_writer import TicketWriter
+from .history.tickets import Tickets
+from .history.watch_feeds import RepositoryFeed, UnsentAlertFeed
 from .instance_details import ComponentInspector, UsageHistory
 from .live import Session
-from .load_controller import LoadController
-from .load_tool_controller import LoadToolController
-from .lookups import Lookups
 from .operations import Operations
-from .own_reads import ReadingSupervisor
-from .records.impact import align_ended_incidents
-from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
 from .sql_monitor import SqlMonitor
-from .sql_tool import SqlTool
-from .stuck_client import ClientRestarter
-from .ticket_writer import TicketWriter
-from .tickets import Tickets
 from .timeline import Timeline
-from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
 def build_session(resources: SessionResources) -> Session:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.election_advice import LEASE_KEY, TICK_KEY
-from console.model.election_settings import PdSettings, RaftSettings
 from console.model.scratch import HEALTH_CHECK_KEY, PROXY_SCOPE, ScratchSpec, ScratchSpecError, parse_setting
+from console.model.servers.election_advice import LEASE_KEY, TICK_KEY
+from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.util.go_duration import parse_go_duration
 
 MIN_DURATION_S = 0.01

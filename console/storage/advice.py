@@ -6,7 +6,7 @@ import time
 
 from msgspec import Struct
 
-from console.model.diagnosis import Advice
+from console.model.incidents.diagnosis import Advice
 from console.util.secrets import redact_known_secrets
 
 from .database import Database

@@ -13,8 +13,16 @@ from typing import Any
 
 from msgspec import Struct, to_builtins
 
-from console.model.campaign import Budget, Campaign, CampaignSpending, CampaignState, ItemState, Slo, format_item_name
 from console.model.experiment import SteadyStateLimits
+from console.model.results.campaign import (
+    Budget,
+    Campaign,
+    CampaignSpending,
+    CampaignState,
+    ItemState,
+    Slo,
+    format_item_name,
+)
 from console.util.secrets import redact_known_secrets_in
 from console.util.structs import replace
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import msgspec
 
-from console.model.checklist import Checklist
 from console.model.result_summary import build_unmeasured_summary
-from console.model.tasks import Task
+from console.model.results.checklist import Checklist
+from console.model.session.tasks import Task
 from console.util.data_folder import find_moved, make_private_folder, refuse_link
 from console.util.input import caps, text_file
 from console.util.safe_output import clean_structure

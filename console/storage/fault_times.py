@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.fault_catalogue import LOAD_FAULTS
-from console.model.ticket import WHOLE_CLUSTER, Ticket
+from console.model.fault_types import LOAD_FAULTS
+from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket
 
 from . import tickets
 from .database import Database

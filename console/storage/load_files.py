@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
-from console.model.builtin_load import BuiltinLoadState
+from console.model.clients.builtin_load import BuiltinLoadState
 
 from .leases import ProcessIdentity
 

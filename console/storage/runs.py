@@ -12,8 +12,8 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from console.model.experiment import Run
-from console.model.experiment_titles import resolve_title
-from console.model.run_facts import RunFacts
+from console.model.results.experiment_titles import resolve_title
+from console.model.results.run_facts import RunFacts
 from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 
 from .database import Database

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import msgspec
 
-from console.model.experiment_titles import resolve_title
-from console.model.run_facts import RunFacts
+from console.model.results.experiment_titles import resolve_title
+from console.model.results.run_facts import RunFacts
 from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 

@@ -6,7 +6,7 @@ import re
 
 from msgspec import Struct
 
-from console.model.listed_rows import FoundIn, SearchResult
+from console.model.session.listed_rows import FoundIn, SearchResult
 from console.util.safe_output import clean_line
 
 from .connection import StorageError

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 from msgspec.structs import fields
 
-from console.model.diagnosis import SEVERITIES
-from console.model.ticket import WHOLE_CLUSTER, Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
 from console.util.safe_output import clean_line, clean_structure
 
 from .database import Database

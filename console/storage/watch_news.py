@@ -14,7 +14,7 @@ from sqlite3 import Connection
 
 import msgspec
 
-from console.model.session_events import RepositoryEvent
+from console.model.session.session_events import RepositoryEvent
 from console.util.data_folder import refuse_link
 from console.util.input import caps, text_file
 from console.util.safe_output import clean_line

@@ -17,8 +17,8 @@ from subprocess import PIPE
 
 import msgspec
 
-from console.model.checklist import Checklist, Facts
 from console.model.exit_codes import ExitCode
+from console.model.results.checklist import Checklist, Facts
 from console.model.view import View
 from console.util.child_input import write_input
 from console.util.input import caps

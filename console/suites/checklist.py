@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 from console.experiments.runs.experiment import create_run_id
 from console.model.application import Period
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
 from console.model.fault import Outcome
-from console.model.fault_record import align_periods
 from console.model.impact_periods import ImpactPeriod, ImpactType, measure_overlap
+from console.model.injections.fault_record import align_periods
 from console.model.result_summary import ResultSummary
-from console.model.tasks import Task
+from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.session.tasks import Task
 from console.model.view import View
 from console.util.formatting import pluralize
 from console.util.structs import replace

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from console.faults.revert_procedure import find_worst_outcome
+from console.faults.revert.revert_procedure import find_worst_outcome
 from console.model.application import Period
 from console.model.crash import Crash
 from console.model.fault import Injection, Outcome, Refusal, Revert

@@ -9,16 +9,16 @@ from functools import partial
 from pathlib import Path
 
 from console.experiments.runs.harness import RunHarness
-from console.faults.guard import describe_disarmed
-from console.model.checklist import Checklist
+from console.faults.safety.guard import describe_disarmed
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.result_summary import build_unmeasured_summary
-from console.model.session_api import RefusedError
-from console.model.session_events import Noted
-from console.model.tasks import TEST_RUNNING, Task, TaskPlan, is_simulator_only
+from console.model.results.checklist import Checklist
+from console.model.session.session_api import RefusedError
+from console.model.session.session_events import Noted
+from console.model.session.tasks import TEST_RUNNING, Task, TaskPlan, is_simulator_only
 from console.model.view import Mode, View
-from console.session.application_controller import NotReadyError
+from console.session.clients.application_controller import NotReadyError
 from console.session.live import Session
 from console.storage.checklists import save_checklist
 from console.util.structs import replace

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from console.model.checklist import ChecklistRow
 from console.model.labeled_enum import LabeledEnum
+from console.model.results.checklist import ChecklistRow
 
 REPEATING_STEP = "repeating"  # A trial runs again, because it lacked evidence.
 WARNING_STEP = "warning"

@@ -12,15 +12,15 @@ from msgspec import Struct
 
 from console.experiments import criteria
 from console.experiments.runs.harness import POLL_S, RunHarness
-from console.faults.revert_procedure import find_worst_outcome
+from console.faults.revert.revert_procedure import find_worst_outcome
 from console.model import checks
 from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
-from console.model.refusal_code import RefusalCode
-from console.model.run_values import RunEvent
-from console.storage import audit
+from console.model.injections.refusal_code import RefusalCode
+from console.model.results.run_values import RunEvent
+from console.storage.audit_log import audit
 from console.util.structs import replace
 
 from .checks import check_lifecycle

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from console.model.builtin_load import LoadRequest
-from console.model.session_api import RefusedError
+from console.model.clients.builtin_load import LoadRequest
+from console.model.session.session_api import RefusedError
 from console.session.live import Session
 
 

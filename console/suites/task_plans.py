@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from console.experiments.runs.session_application import list_application_options
 from console.extras import load_extra
+from console.faults.safety.write_consent import suggest_config_remedy
 from console.faults.scratch.evidence import format_place
 from console.faults.scratch.record import ScratchRecord
-from console.faults.write_consent import suggest_config_remedy
-from console.model.tasks import Task, TaskChoice, TaskPlan, is_simulator_only
+from console.model.session.tasks import Task, TaskChoice, TaskPlan, is_simulator_only
 from console.model.view import Mode
 from console.session.live import Session
 from console.util.structs import replace

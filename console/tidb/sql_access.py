@@ -8,8 +8,8 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Any
 
-from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
-from console.model.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
+from console.model.sql.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
+from console.model.sql.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
 from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.deadlines import Deadlines

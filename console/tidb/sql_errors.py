@@ -6,8 +6,8 @@ import ssl
 
 import aiomysql
 
-from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.model.platform import PlatformError
+from console.model.sql.error_codes import OTHER_CODE, TIMEOUT_CODE
 
 # From TiDB's "Error Codes": deadlock, row changed after SELECT FOR UPDATE, retryable commit, and write conflict.
 CONFLICT_CODES = ("1213", "8002", "8022", "9007")

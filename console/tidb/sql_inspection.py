@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from console.model.error_codes import describe_code
-from console.model.sql_evidence import (
+from console.model.sql.error_codes import describe_code
+from console.model.sql.sql_evidence import (
     DdlJob,
     InspectionTopic,
     OpenTransaction,

@@ -22,8 +22,8 @@ import aiomysql
 
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
-from console.model.error_codes import TIMEOUT_CODE
 from console.model.platform import PlatformError
+from console.model.sql.error_codes import TIMEOUT_CODE
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
 from console.tikv.address import split_address

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence, Set
 from itertools import combinations, islice, product
 
-from console.model.placement import Placement, ReplicaRule
+from console.model.servers.placement import Placement, ReplicaRule
 
 MAX_ASSIGNMENTS = 2_000  # of voters to overlapping rules; a move that needs a longer search is not made
 

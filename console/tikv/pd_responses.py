@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from console.model.domains import read_zone_label, select_site_labels
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
+from console.model.servers.domains import read_zone_label, select_site_labels
 from console.util.finite_number import is_in_counter_range, parse_decimal, parse_int
 from console.util.go_duration import parse_go_duration
 from console.util.input import caps

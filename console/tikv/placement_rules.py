@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from console.model.placement import (
+from console.model.servers.placement import (
     DEFAULT_REPLICAS,
     DEFAULT_RULE,
     PlacedStore,

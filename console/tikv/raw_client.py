@@ -84,7 +84,7 @@ class RawResult(Struct, frozen=True):
     #   read_checksum       (Checksum,)
     found: tuple[Any, ...] = ()
     error: str = ""  # why the request failed
-    code: str = ""  # the error code of a SQL request (`model/error_codes.py`)
+    code: str = ""  # the error code of a SQL request (`model/sql/error_codes.py`)
 
 
 class _Reply(NamedTuple):

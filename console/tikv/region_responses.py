@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from console.model.placement import RegionVoters
+from console.model.servers.placement import RegionVoters
 from console.util.finite_number import parse_int, read_finite
 from console.util.input import caps
 from console.util.input.shapes import read_list, read_mapping

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.crash import Crash, CrashLog, EndReason
-from console.model.fault_catalogue import FAULTS
-from console.model.incident import Finding, Incident
+from console.model.fault_types import FAULTS
+from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
 
 from .names import find_role

@@ -14,7 +14,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.error_codes import OTHER_CODE
+from console.model.sql.error_codes import OTHER_CODE
 from console.util.input import caps, json_text
 from console.util.input.shapes import read_list
 

@@ -17,10 +17,10 @@ from textual.message_pump import MessagePump
 
 from console.extras import load_extra
 from console.log import LOG_FILE
-from console.model.checklist import Checklist
 from console.model.consistency import CHECKED_COMPONENT
-from console.model.session_api import SessionApi
-from console.model.tasks import TEST_RUNNING, Task
+from console.model.results.checklist import Checklist
+from console.model.session.session_api import SessionApi
+from console.model.session.tasks import TEST_RUNNING, Task
 from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen, ScreenApp
@@ -158,7 +158,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     async def _connect_session(self) -> None:
         try:
-            from .result_text import preload_rendering
+            from .results.result_text import preload_rendering
 
             preload_rendering()
             preload_modules(*EXIT_MODULES)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from textual.timer import Timer
 
-from console.model.session_api import Demo, Live, SessionApi, Transport
-from console.model.tasks import TEST_RUNNING
+from console.model.session.session_api import Demo, Live, SessionApi, Transport
+from console.model.session.tasks import TEST_RUNNING
 from console.model.view import View
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line

@@ -10,16 +10,16 @@ import re
 from collections.abc import Sequence
 
 from console.model.application import DataStatus
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, Verdict, format_analysis
 from console.model.crash import EndReason
-from console.model.fault_record import FaultRecord, align_periods
 from console.model.health.membership import list_components
+from console.model.injections.fault_record import FaultRecord, align_periods
 from console.model.result_summary import ResultSummary
-from console.model.tasks import Task
+from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.session.tasks import Task
 from console.model.view import Mode, View
 from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes

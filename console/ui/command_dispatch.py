@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from console.model.tasks import TEST_RUNNING, Task
+from console.model.session.tasks import TEST_RUNNING, Task
 
 from .commands import Command, Problem, find_command_key, find_fault, parse_command
 from .messages import FilterChanged

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct, field
 
 from console.extras import load_extra
-from console.model.builtin_load import parse_load_request
+from console.model.clients.builtin_load import parse_load_request
 from console.model.component import natural_sort_key
 from console.model.fault import Fault, suggest_parameter, suggest_target_list
 from console.model.health.membership import list_plain_servers
-from console.model.theme_names import THEME_NAMES
+from console.model.session.theme_names import THEME_NAMES
 from console.model.view import View
 from console.tikv.names import is_open_selector
 from console.ui.overlays.inject import list_targets

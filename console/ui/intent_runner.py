@@ -11,13 +11,13 @@ import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from console.model.builtin_load import parse_load_request
+from console.model.clients.builtin_load import parse_load_request
 from console.model.consistency import CheckRequest
-from console.model.domains import normalize_selector
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
-from console.model.lab_check import LabCheck
-from console.model.session_api import Demo, Live, RefusedError, SessionApi
-from console.model.tasks import TEST_RUNNING
+from console.model.labs.lab_check import LabCheck
+from console.model.servers.domains import normalize_selector
+from console.model.session.session_api import Demo, Live, RefusedError, SessionApi
+from console.model.session.tasks import TEST_RUNNING
 
 from .base_app import BaseApp
 from .formatting import format_seconds

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import DiagnosisStatus
+from console.model.incidents.diagnosis import DiagnosisStatus
 from console.model.view import View
 
 from .keys import Where

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from textual.message import Message
 
 from console.model.fault import InjectionRequest
-from console.model.ticket import TicketAct
+from console.model.incidents.ticket import TicketAct
 
 
 @dataclass(eq=False)

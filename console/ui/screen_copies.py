@@ -41,7 +41,7 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
 def save_card(view: View, directory: Path) -> tuple[str, str]:
     """Save the session summary and return a (message, tone) pair for the footer."""
     from .closing_card import ClosingCard
-    from .result_export import save_result
+    from .results.result_export import save_result
 
     try:
         page = save_result(ClosingCard(view).build_result(), directory)

@@ -14,7 +14,7 @@ from typing import Final
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome, Revert
-from console.model.session_api import SessionApi
+from console.model.session.session_api import SessionApi
 from console.util.safe_output import clean_line
 
 CRASH_EXIT_CODE: Final = 1
@@ -85,7 +85,7 @@ class Shutdown:
     def print_result(self, *, is_ascii: bool) -> None:
         """Print the session summary, if there is anything to report."""
         from .closing_card import ClosingCard
-        from .result_text import write_result
+        from .results.result_text import write_result
 
         if self.session is not None and (card := ClosingCard(self.session.view())).has_content:
             write_result(card.build_result(), sys.stderr, is_ascii=is_ascii)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 
+from console.model.clients.impact_summary import ImpactSummary
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import MAX_UNREAD_LINES, SourceHealth, TrafficSample
 from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
-from console.model.impact_summary import ImpactSummary
 from console.model.load_tool import ToolPhase
-from console.model.traffic_source import has_tidb
 from console.model.view import Mode, View
 from console.monitor.impact.cluster_status import Impact
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from textual.theme import Theme
 
-from console.model.theme_names import THEME_BY_ALIAS, THEMES
+from console.model.session.theme_names import THEME_BY_ALIAS, THEMES
 from console.util.installation import require_unchanged_source
 
 _PACKAGE = Path(__file__).resolve().parent.parent

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
-from console.model.session_api import SessionApi
+from console.model.session.session_api import SessionApi
 from console.model.view import View
 from console.util.own_process import BEAT_S, REST_BEAT_S, calculate_beat_delay
 from console.util.structs import replace

@@ -6,11 +6,11 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from console.cli import experiment_files
-from console.cli.audit import audit
+from console.cli.commands.audit import audit
+from console.cli.commands.experiments import experiment_files
+from console.cli.commands.experiments.experiment import experiment
+from console.cli.commands.experiments.experiment_files import load_experiment
 from console.cli.common import CommandError
-from console.cli.experiment import experiment
-from console.cli.experiment_files import load_experiment
 from console.model.exit_codes import ExitCode
 from console.settings import get_config_path
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import click
 import pytest
 
-from console.cli.argument_aliases import correct_order, describe_misplaced
+from console.cli.commands.run import run as default_command
 from console.cli.main import COMMANDS, cli, run
-from console.cli.run import run as default_command
+from console.cli.options.argument_aliases import correct_order, describe_misplaced
 from console.model.exit_codes import ExitCode
 
 OLDER_SPELLINGS = {"--duration", "--seconds", "--hold", "--output", "--simulated", "--address"}

@@ -8,7 +8,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from console.cli import app, common
+from console.cli import common
+from console.cli.commands import app
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from console.cli.cluster import cluster
+from console.cli.commands.cluster import cluster
 from console.model.exit_codes import ExitCode
 
 COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from console.cli.commands.experiments.experiment import experiment
+from console.cli.commands.experiments.experiment_runtime import RuntimeArgs, build_runtime_fields
 from console.cli.common import CommandError
-from console.cli.experiment import experiment
-from console.cli.experiment_runtime import RuntimeArgs, build_runtime_fields
 from console.model.exit_codes import ExitCode
 
 EXPERIMENT_FILE = """

@@ -15,7 +15,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.cli import inject
+from console.cli.commands import inject
 from console.workloads.app import guardian
 from tests.experiments.served import ROOT, serve_cluster, wait_until
 from tests.faults.journal_file import map_states

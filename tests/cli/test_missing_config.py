@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.cli import run as dashboard
+from console.cli.commands import run as dashboard
 from console.cli.main import run
 from console.demo import commands as demo
 from console.model.exit_codes import ExitCode

@@ -8,7 +8,7 @@ import pytest
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.monitor.diagnose.llm.model_client import build_model_settings
-from console.session.diagnoser import PROMPTS_FOLDER, save_prompt, save_tool_calls
+from console.session.diagnosis.diagnoser import PROMPTS_FOLDER, save_prompt, save_tool_calls
 from console.settings import DiagnoseSettings, get_state_dir
 
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import click
 import pytest
 
-from console.cli.application_options import ApplicationArgs, ApplicationCommand, application_options
 from console.cli.common import cluster_options, list_platform_options
 from console.cli.main import cli
-from console.cli.option_groups import ClusterArgs
+from console.cli.options.application_options import ApplicationArgs, ApplicationCommand, application_options
+from console.cli.options.option_groups import ClusterArgs
 
 
 def walk_commands(command: click.Command) -> Iterator[click.Command]:

@@ -12,7 +12,7 @@ import click
 import pytest
 
 from console.cli.main import cli, run
-from console.cli.option_types import FREE_TEXT
+from console.cli.options.option_types import FREE_TEXT
 from console.model.exit_codes import ExitCode
 from console.platforms.docker.engine.endpoint import find_endpoint
 from console.settings import get_config_path, get_state_dir, load_settings

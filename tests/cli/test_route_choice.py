@@ -3,8 +3,8 @@
 import json
 from types import SimpleNamespace
 
-from console.cli.experiment import load_experiment
-from console.cli.result_output import send_run_report
+from console.cli.commands.experiments.experiment import load_experiment
+from console.cli.output.result_output import send_run_report
 from console.model.experiment import GateResult, Run, Status
 from console.model.fault import Outcome
 from console.settings import AlertRoute

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from console.cli.common import CommandError, build_options
-from console.cli.option_groups import ClusterArgs
+from console.cli.options.option_groups import ClusterArgs
 
 
 @pytest.fixture

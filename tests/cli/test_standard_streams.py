@@ -109,7 +109,7 @@ def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
 def test_ascii_stream_still_redacts_secrets() -> None:
     """click bypasses the wrapped stream if it can, when that stream says that it is ASCII."""
     code = (
-        "import sys, click; from console.cli.standard_streams import open_standard_streams;"
+        "import sys, click; from console.cli.output.standard_streams import open_standard_streams;"
         "from console.util.secrets import register_secret; register_secret('hunter22');"
         " sys.stdout, sys.stderr = open_standard_streams(); click.echo('✓ hunter22')"
     )

@@ -49,7 +49,7 @@ def test_spof_and_the_guard_agree_about_a_site(
     config = tmp_path / "config.toml"
     config.write_text("[safety]\nlimit = 3\n")  # Allow three targets, so that only quorum can cause a refusal.
     monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
-    monkeypatch.setattr("console.faults.guard_input_reader.REPLICA_WAIT_S", 0)
+    monkeypatch.setattr("console.faults.safety.guard_input_reader.REPLICA_WAIT_S", 0)
     with SimServer(seed=1, stores=len(sites), target=100) as server:
         # Label the stores and set the placement rules. Label keys are case-insensitive.
         call_pd(server, "/config", {"location-labels": "Site,host"})

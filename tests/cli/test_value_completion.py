@@ -7,10 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from console.cli import completion
+from console.cli.commands import completion
 from console.demo.script import load_scripts
 from console.extras.drills.drill import load_drills
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.session import game_master
 from console.sim.scenarios import load_scenarios
 from tests.support.marks import parametrize_first_quick

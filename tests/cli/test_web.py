@@ -14,7 +14,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from console.cli.run import remove_web_options
+from console.cli.commands.run import remove_web_options
 from tests.support.ports import reserve_port
 
 from .chromium import CHROMIUM_PATH, open_page

@@ -6,7 +6,7 @@ import pytest
 
 from console.demo.captions import describe_detection, describe_diagnosis_change, summarize_demo
 from console.model.consistency import Analysis, CheckState, Verdict
-from console.model.fault_record import FaultRecord
+from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.fault_outcome import FaultOutcome
 from console.util.structs import replace
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.incident import Incident
-from console.model.ticket import Ticket, TicketState
+from console.model.incidents.incident import Incident
+from console.model.incidents.ticket import Ticket, TicketState
 from console.session.live import Session
 from tests.faults.environment import DEADLINE_S
 from tests.faults.fixtures import Sessions

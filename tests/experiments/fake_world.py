@@ -15,11 +15,11 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from console.monitor.impact.measurement import ImpactLog

@@ -27,9 +27,9 @@ from console.experiments.campaign_file import (
 )
 from console.experiments.parser import ExperimentDocument, FileProblem, parse_document, read_document
 from console.experiments.validation import check_experiment
-from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Sample, SteadyStateLimits
+from console.model.results.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
 from console.util.structs import replace
 
 from .fake_world import EXPERIMENT_TEXT

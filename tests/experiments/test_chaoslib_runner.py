@@ -8,8 +8,13 @@ import pytest
 import yaml
 
 from console.experiments.analysis import RunSetting, evaluate_run
-from console.experiments.chaoslib_journal import build_journal
-from console.experiments.chaoslib_runner import ToolkitProcess, evaluate_hypothesis, list_complaints, perform_activity
+from console.experiments.chaoslib.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_runner import (
+    ToolkitProcess,
+    evaluate_hypothesis,
+    list_complaints,
+    perform_activity,
+)
 from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run as run_command
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.parser import read_document
 from console.experiments.run_state import RunState
 from console.experiments.runs import experiment as runner

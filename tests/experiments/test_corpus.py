@@ -20,9 +20,9 @@ import pytest
 
 from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
-from console.experiments.chaoslib_checks import list_complaints as all_complaints
-from console.experiments.chaoslib_journal import build_journal
-from console.experiments.chaoslib_runner import ToolkitProcess, list_complaints
+from console.experiments.chaoslib.chaoslib_checks import list_complaints as all_complaints
+from console.experiments.chaoslib.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_runner import ToolkitProcess, list_complaints
 from console.experiments.parser import ExperimentDocument, FileProblem, ReadingError, add_complaints, read_document
 from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment

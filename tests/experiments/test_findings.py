@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from console.cli.experiment_files import load_experiment
+from console.cli.commands.experiments.experiment_files import load_experiment
 from console.cli.main import run
 from console.experiments import library
 from console.experiments.file_format import add_lab
@@ -49,7 +49,9 @@ def test_scratch_lab_experiment_rejects_conflicting_options(
     option: str, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The experiment creates its own cluster, so it can neither use another one nor run read-only."""
-    monkeypatch.setattr("console.cli.experiment_files._list_complaints", lambda *_: [])  # It starts a process.
+    monkeypatch.setattr(
+        "console.cli.commands.experiments.experiment_files._list_complaints", lambda *_: []
+    )  # It starts a process.
     assert run(["experiment", "run", "finding-online-lease", option]) == code
     assert "scratch lab" in capsys.readouterr().err
 

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from console.experiments import library
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import InjectionSpec

@@ -21,9 +21,9 @@ from console.experiments.parser import ExperimentDocument
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.validation import check_experiment
-from console.model.abort_conditions import UNITS_BY_METRIC, parse_condition
 from console.model.experiment import Experiment
 from console.model.fault import InjectionRequest
+from console.model.injections.abort_conditions import UNITS_BY_METRIC, parse_condition
 from console.model.observation import Observation
 from console.monitor.observe.supervised_source import run_concurrently
 from console.session.live import Session

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.outage import summarize_outage
-from console.model.impact_summary import ImpactSummary
+from console.model.clients.impact_summary import ImpactSummary
 from console.reports.run_report import build_report
 from tests.monitor.impact.clusters import build_cluster, summarize
 

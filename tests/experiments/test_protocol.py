@@ -19,22 +19,22 @@ from typing import Any
 import pytest
 import yaml
 
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.file_format import build_action
 from console.experiments.hardening import advise_on_outage
 from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError
 from console.experiments.validation import check_experiment
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster, SourceHealth, Workload
 from console.model.consistency import CheckState
-from console.model.election_advice import ElectionSettings
-from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime, Status, Step
 from console.model.fault import Outcome, Refusal, Revert
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.servers.election_advice import ElectionSettings
+from console.model.servers.election_settings import RaftSettings
 from console.model.vocabulary import Symptom
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report

@@ -16,7 +16,7 @@ from console.experiments.validation import check_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Status
 from console.model.fault import Outcome
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings

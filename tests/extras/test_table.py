@@ -33,7 +33,7 @@ def test_table_matches_extras_used_in_source() -> None:
 @pytest.mark.thorough
 def test_help_and_core_imports_load_no_extras() -> None:
     code = (
-        "import sys, console.cli.main, console.cli.run, console.ui.app, console.session.factory;"
+        "import sys, console.cli.main, console.cli.commands.run, console.ui.app, console.session.factory;"
         "console.cli.main.run(['--help']);"
         "print([m for m in sys.modules if m.startswith(('console.extras.', 'console.demo'))])"
     )

@@ -21,7 +21,7 @@ from typing import Any
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.watchdog_process import spawn_watchdog
+from console.faults.revert.watchdog_process import spawn_watchdog
 from console.model.cluster import Cluster, SourceHealth
 from console.model.component import PLAIN_ROLES
 from console.model.fault import Injection, InjectionRequest

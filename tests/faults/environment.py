@@ -18,7 +18,7 @@ import urllib.request
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.docker.faults.helper import LAB_LABEL
 from console.sim.physics.engine.containers import Network

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from console.faults.cross_platform.process import build_process_kinds
 from console.faults.lab import Lab
 from console.faults.platform import Platform
-from console.faults.process import build_process_kinds
 from console.model.component import Role
 from console.model.platform import Action, Traits
 from console.model.vocabulary import FaultType

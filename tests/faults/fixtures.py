@@ -14,7 +14,7 @@ import pytest_asyncio
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.platform import load_platform
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.model.platform import list_platform_names

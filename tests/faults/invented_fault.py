@@ -6,8 +6,8 @@
 from __future__ import annotations
 
 from console.cli.observation import wait_until_observed
-from console.model.correct_diagnosis import find_answer_word
 from console.model.fault import InjectionRequest, Outcome
+from console.model.incidents.correct_diagnosis import find_answer_word
 
 from .environment import DEADLINE_S, LabEnv
 from .fixtures import Sessions

@@ -13,7 +13,7 @@ from typing import Any
 from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.faults.lab_control import Policy
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.model.fault import Injection, InjectionRequest, Outcome
 from console.storage import Database
 

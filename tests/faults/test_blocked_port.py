@@ -7,7 +7,7 @@ from unittest import mock
 import pytest
 
 from console.faults.lab import Lab
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.model.cluster import Cluster, Probe
 from console.model.fault import InjectionRequest, Outcome
 from console.model.observation import Reach

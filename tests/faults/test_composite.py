@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults import process
+from console.faults.cross_platform import process
 from console.faults.load_generator import Summary
 from console.model.fault import InjectionRequest, Outcome, Refusal
 

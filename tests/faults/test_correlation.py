@@ -12,8 +12,8 @@ import pytest
 
 from console.log import RedactingFormatter
 from console.model.fault import InjectionRequest, Refusal
-from console.storage import audit
-from console.storage.audit import read_login
+from console.storage.audit_log import audit
+from console.storage.audit_log.audit import read_login
 
 from .fixtures import Sessions
 from .injecting import inject_or_fail, wait_until_observed

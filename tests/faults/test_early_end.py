@@ -12,8 +12,8 @@ import asyncio
 
 import pytest
 
-from console.faults import revert_procedure
 from console.faults.pd import admin as pd_admin
+from console.faults.revert import revert_procedure
 from console.faults.watchdog import run_watchdog
 from console.model.fault import DETACHED_OWNER
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.expected_clients import predict_client_impact
-from console.faults.guard import GuardInput
+from console.faults.preview.expected_clients import predict_client_impact
+from console.faults.safety.guard import GuardInput
 from console.model.cluster import Cluster, Store, StoreMetrics
-from console.model.election_settings import PD_ELECTION_PART, RAFT_FIGURES
 from console.model.fault import Availability, Effect
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.servers.election_settings import PD_ELECTION_PART, RAFT_FIGURES
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.expected_effect import TargetUse, predict_effect
-from console.faults.guard import describe_wrong_parameter
-from console.model.fault_catalogue import FAULTS
+from console.faults.preview.expected_effect import TargetUse, predict_effect
+from console.faults.safety.guard import describe_wrong_parameter
+from console.model.fault_types import FAULTS
 from console.util.structs import replace
 
 GIB = 1 << 30

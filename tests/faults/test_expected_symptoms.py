@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.expected_symptoms import describe_symptoms
+from console.faults.preview.expected_symptoms import describe_symptoms
 from console.model.cluster import Cluster
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 
 
 @pytest.mark.parametrize(

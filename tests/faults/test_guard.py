@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.faults.expected_clients import predict_client_impact
-from console.faults.guard import (
+from console.faults.preview.expected_clients import predict_client_impact
+from console.faults.safety.guard import (
     REFUSAL_CODES,
     ForeignRisk,
     GuardInput,
@@ -27,9 +27,9 @@ from console.model.fault import (
     TransientRefusal,
     UnansweredPreflight,
 )
-from console.model.lab_check import ForeignFault
+from console.model.labs.lab_check import ForeignFault
 from console.model.observation import Reach
-from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace

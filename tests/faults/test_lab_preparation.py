@@ -15,9 +15,9 @@ from console.faults.scratch.config_check import is_accepted
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.readiness import advance_layout
 from console.faults.scratch.start_failure import ServerExit
-from console.model.lab_sizing import DEFAULT_BUDGET
+from console.model.clients.ycsb_keys import build_key
+from console.model.labs.lab_sizing import DEFAULT_BUDGET
 from console.model.scratch import ScratchSpec
-from console.model.ycsb_keys import build_key
 from console.platforms.docker import images, preflight, scratch_host
 from console.platforms.docker.compose_lab import YCSB_PREFIX, YCSB_RECORDS, list_workload_boundaries
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint

@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.faults import revert_procedure, revert_scheduler
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
+from console.faults.revert import revert_procedure, revert_scheduler
 from console.model.fault import InjectionEvent, InjectionState, Refusal
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.faults import helper, orphans

@@ -11,9 +11,9 @@ import pytest
 from console.faults.left_out import list_left_out
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
-from console.model.placement import PlacedStore, Placement
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
+from console.model.servers.placement import PlacedStore, Placement
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import guess_role
 

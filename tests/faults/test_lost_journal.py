@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from console.faults import revert_procedure
 from console.faults.kind import Check
+from console.faults.revert import revert_procedure
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionEvent, InjectionState, Outcome
 from console.monitor.observe.instance_facts import HELPER_LABEL

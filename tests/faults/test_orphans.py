@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from console.faults import helper_owner
+from console.faults.other_users import helper_owner
 from console.faults.platform import Orphan, describe_sweep
 from console.model.fault import Injection
 from console.monitor.observe.instance_facts import HELPER_LABEL

@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 import console.platforms
-from console.cli.doctor import doctor
+from console.cli.commands.doctor import doctor
 from console.faults.platform import find_platform, load_platform
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal

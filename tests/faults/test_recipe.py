@@ -33,7 +33,7 @@ def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     enum_member, catalog_entry, kind_class, listed_kind, unsupported_reason = read_snippets()
     source = copy_source(tmp_path)
     insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', enum_member)
-    insert_before(source / "model/fault_catalogue/process.py", "Fault(", catalog_entry)
+    insert_before(source / "model/fault_types/process.py", "Fault(", catalog_entry)
     insert_before(source / "platforms/docker/platform.py", "KINDS:", kind_class)
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
     insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", unsupported_reason)

@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 
-from console.faults import guard_input_reader
 from console.faults.pd_queries import PdQueries
+from console.faults.safety import guard_input_reader
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.placement import Placement, RegionPeers, RegionVoters
+from console.model.servers.placement import Placement, RegionPeers, RegionVoters
 from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
-from console.storage import audit
+from console.storage.audit_log import audit
 from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.single_points import SinglePointSearch
+from console.faults.safety.single_points import SinglePointSearch
 from console.model.cluster import Cluster
-from console.model.placement import PlacedStore, Placement, RegionPeers
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers
 from console.tikv.key_encoding import encode_table_range
 from console.tikv.placement_rules import list_layouts, parse_ranges
 from console.tikv.region_responses import parse_region_voters

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from console.faults.region_peers import MAX_REGIONS_READ, REGION_CHECKS, read_region_peers
-from console.model.placement import RegionPeers, RegionVoters
+from console.model.servers.placement import RegionPeers, RegionVoters
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.sim.physics.world import World

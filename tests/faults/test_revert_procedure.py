@@ -12,12 +12,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.faults import revert_procedure
+from console.faults.cross_platform.log_limit import LOG_LIMIT
 from console.faults.kind import Check, NotConfirmedError, RevertUnderWayError, TargetGoneError
 from console.faults.lab import read_loop_time
-from console.faults.log_limit import LOG_LIMIT
 from console.faults.pd.down_time import DOWN_TIME
-from console.faults.revert_procedure import (
+from console.faults.revert import revert_procedure
+from console.faults.revert.revert_procedure import (
     close_removed,
     find_early_end,
     find_worst_outcome,

@@ -8,7 +8,7 @@ import pytest
 
 from console.faults.kind import Check
 from console.faults.lab import read_loop_time
-from console.faults.revert_procedure import RevertPace, _verify_until_stable
+from console.faults.revert.revert_procedure import RevertPace, _verify_until_stable
 from console.util.virtual_time import run_in_virtual_time
 
 

@@ -10,7 +10,7 @@ import asyncio
 
 import pytest
 
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick

@@ -14,11 +14,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.faults import process
+from console.faults.cross_platform import process
 from console.faults.kind import NoEffectError
 from console.faults.pd import leader_handover
 from console.model.fault import InjectionRequest
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdResponse
 from console.util.structs import replace

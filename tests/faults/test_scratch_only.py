@@ -13,7 +13,7 @@ import pytest
 from console.faults.kind import InjectionSpec
 from console.faults.scratch import record as records
 from console.faults.scratch.kinds import LyingDisk
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.docker import lab as docker_lab

@@ -12,12 +12,12 @@ import pytest
 
 from console.cli.main import run
 from console.faults.actor import Actor
-from console.faults.foreign_faults import check_lab, read_claims
 from console.faults.lab_control import Policy
-from console.faults.markers import read_markers, write_marker
+from console.faults.other_users.foreign_faults import check_lab, read_claims
+from console.faults.other_users.markers import read_markers, write_marker
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.platforms.docker.engine import Engine, find_endpoint
@@ -136,7 +136,9 @@ async def test_markers_are_untrusted(injector: Injector, second: Injector, lab: 
 async def test_unavailable_etcd_is_reported(injector: Injector, lab: DockerLab, status: int | None) -> None:
     warnings: list[str] = []
     lab.wait_listeners.append(warnings.append)
-    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", status)):
+    with mock.patch(
+        "console.faults.other_users.markers._request_etcd", side_effect=PlatformError("unavailable", status)
+    ):
         with pytest.raises(PlatformError, match="other users' faults"):
             await read_claims(lab, injector.actor.journal, FAULTS["cpu"])
         await injector.inject_or_fail("pause", "tikv1")
@@ -238,14 +240,16 @@ async def test_race_for_two_voters_has_one_winner(injector: Injector, second: In
     ],
 )
 async def test_only_a_missing_api_is_a_warning(injector: Injector, status: int, is_error: bool) -> None:
-    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("refused", status)):
+    with mock.patch("console.faults.other_users.markers._request_etcd", side_effect=PlatformError("refused", status)):
         check = await injector.actor.check_lab()
     assert (bool(check.errors), bool(check.notes)) == (is_error, not is_error)
 
 
 @pytest.mark.parametrize("status", [503, PROXY_FORBIDS])
 async def test_voter_is_not_taken_away_without_a_marker(injector: Injector, status: int) -> None:
-    with mock.patch("console.faults.markers._request_etcd", side_effect=PlatformError("unavailable", status)):
+    with mock.patch(
+        "console.faults.other_users.markers._request_etcd", side_effect=PlatformError("unavailable", status)
+    ):
         assert (await inject_guarded(injector, "pause", "tikv1")).code == "CANNOT_CHECK"
     assert not injector.actor.live
 

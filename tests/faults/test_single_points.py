@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from console.faults.single_points import SinglePoint, SinglePointSearch
+from console.faults.safety.single_points import SinglePoint, SinglePointSearch
 from console.model.cluster import Cluster, Instance
-from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.platforms.docker.lab import DockerLab
 from console.tikv.names import guess_role
 from console.tikv.pd_responses import reduce_labels

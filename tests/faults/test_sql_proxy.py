@@ -12,7 +12,7 @@ import pytest
 from console.faults.scratch.record import ScratchRecord, ServerPorts
 from console.model.scratch import PROXY_NAME, ScratchSpec, ScratchSpecError
 from console.platforms.docker.scratch_proxy import create_container
-from console.platforms.processes.scratch_programs import SYSTEM_PATH, format_config
+from console.platforms.processes.scratch.scratch_programs import SYSTEM_PATH, format_config
 
 HTTP = "proxy.health-check=http"
 TCP = "proxy.health-check=tcp"

@@ -16,14 +16,14 @@ import pytest
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
+from console.faults.cross_platform.scale_out import _format_config
 from console.faults.kind import RevertUnderWayError
-from console.faults.revert_procedure import revert_one
-from console.faults.scale_out import _format_config
+from console.faults.revert.revert_procedure import revert_one
 from console.model.cluster import Cluster
 from console.model.crash import Crash, CrashLog
 from console.model.experiment import Status
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Target
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.platforms.docker.faults.scale_out import remove_helper
 from console.session.live import Session

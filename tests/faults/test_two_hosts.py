@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.cli import status
+from console.cli.commands import status
 from console.cli.observation import list_source_errors
 from console.faults.kind import InjectionSpec
 from console.model.cluster import Cluster

@@ -15,9 +15,9 @@ from unittest import mock
 
 import pytest
 
-from console.faults import revert_procedure
 from console.faults.kind import FaultKind, InjectionSpec, TargetGoneError
 from console.faults.lab import Lab
+from console.faults.revert import revert_procedure
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab

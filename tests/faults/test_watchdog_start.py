@@ -17,7 +17,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from console.faults import watchdog, watchdog_process
+from console.faults import watchdog
+from console.faults.revert import watchdog_process
 from console.storage import Database
 from console.storage.leases import acquire_lease
 

@@ -13,8 +13,8 @@ from typing import Any
 from hypothesis import strategies as st
 
 from console.model.health.cluster_level import evaluate_level
-from console.model.measures import ALL_MEASURES
 from console.model.observation import LAB, Observation
+from console.model.results.measures import ALL_MEASURES
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.record import read_record

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from tests.faults.journal_file import kill_watchdog, map_states, read_revert_reason
 
 from .deployment import Deployment, find_database, run_console, wait_until

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from console.cli.status import to_data
+from console.cli.commands.status import to_data
 from console.model.component import Role
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_level import Level

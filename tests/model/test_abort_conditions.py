@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.abort_conditions import (
+from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
+from console.model.injections.abort_conditions import (
     AbortCondition,
     AbortError,
     AbortWatch,
@@ -14,7 +15,6 @@ from console.model.abort_conditions import (
     parse_condition,
     start_watch,
 )
-from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.observation import Reach
 from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic

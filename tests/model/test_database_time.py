@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from console.model import database_time
-from console.model.sql_evidence import SqlEvidence, SqlSample
+from console.model.sql import database_time
+from console.model.sql.sql_evidence import SqlEvidence, SqlSample
 from console.util.structs import replace
 from tests.monitor.detect.sql_rates import build_rates
 

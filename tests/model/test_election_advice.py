@@ -11,7 +11,8 @@ from random import Random
 
 import pytest
 
-from console.model.election_advice import (
+from console.model.scratch import ScratchSpec
+from console.model.servers.election_advice import (
     RESTART_WARNING,
     ElectionSettings,
     advise_on_leases,
@@ -20,8 +21,7 @@ from console.model.election_advice import (
     recommend_for_pd,
     recommend_for_stores,
 )
-from console.model.election_settings import PdSettings, RaftSettings
-from console.model.scratch import ScratchSpec
+from console.model.servers.election_settings import PdSettings, RaftSettings
 
 DEFAULTS = ElectionSettings({"tikv0": RaftSettings()}, PdSettings())
 TUNED = ElectionSettings(

@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from console.model.lab_sizing import IDLE_STORE_BYTES, MemoryBudget
+from console.model.labs.lab_sizing import IDLE_STORE_BYTES, MemoryBudget
 from console.model.scratch import ScratchSpec
 from console.util.quantity import parse_size
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.model.cluster import Cluster, Instance, PdStore, Store
-from console.model.domains import find_failed_domain, select_site_labels
-from console.model.locations import list_domains, map_zones
+from console.model.servers.domains import find_failed_domain, select_site_labels
+from console.model.servers.locations import list_domains, map_zones
 from console.tikv.names import guess_role
 
 

@@ -6,7 +6,13 @@ import pytest
 
 from console.model.cluster import Cluster, Regions, Store, StoreMetrics, TrafficSample, Workload
 from console.model.experiment import Sample, SteadyStateLimits
-from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_cluster, measure_stores_p99_ms
+from console.model.results.measures import (
+    MEASURES_BY_NAME,
+    SAMPLED_MEASURES,
+    Bound,
+    measure_cluster,
+    measure_stores_p99_ms,
+)
 from tests.support.builders import build_pd_store, build_traffic
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from console.model.abort_conditions import start_watch
 from console.model.cluster import Cluster, Regions, Store
+from console.model.injections.abort_conditions import start_watch
 from tests.support.builders import build_pd_store
 
 

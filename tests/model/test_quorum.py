@@ -26,7 +26,7 @@ from console.model.health.quorum import (
     keeps_pd_quorum,
 )
 from console.model.observation import Observation, Reach
-from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.monitor.state.fold import fold_all
 from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace

@@ -13,6 +13,7 @@ import pytest
 from console.extras.watch.alerts.alert import Phase
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
+from console.model.clients.reads import READER
 from console.model.cluster import Cluster, Instance, Probe, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
@@ -20,8 +21,7 @@ from console.model.health.component_health import Condition, list_failing, list_
 from console.model.health.quorum import build_quorums
 from console.model.health.reachability import Reachability, evaluate_reachability
 from console.model.observation import DOCKER, Observation, Reach
-from console.model.placement import Placement
-from console.model.reads import READER
+from console.model.servers.placement import Placement
 from console.model.view import Mode, View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.observe.record import read_record

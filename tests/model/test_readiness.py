@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.model.cluster import Cluster
-from console.model.lab_readiness import LabStage, find_wait
+from console.model.labs.lab_readiness import LabStage, find_wait
 from console.model.observation import Observation
 from console.monitor.state.fold import fold_all
 from tests.monitor.detect.builders import Stream

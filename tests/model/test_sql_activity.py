@@ -8,7 +8,13 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.sql_activity import ProbeTables, SqlActivity, StatementGroup, find_probe_server, find_probe_tables
+from console.model.sql.sql_activity import (
+    ProbeTables,
+    SqlActivity,
+    StatementGroup,
+    find_probe_server,
+    find_probe_tables,
+)
 
 PROBES = 36  # 4 per second, for three periods of 3s
 Rates = dict[tuple[str, ...], float]  # executions per second, by digest and tables

@@ -7,7 +7,7 @@ import pytest
 from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from console.model.health.component_health import evaluate_store
-from console.model.store_return import StoreSigns, find_missing_sign
+from console.model.servers.store_return import StoreSigns, find_missing_sign
 from tests.support.builders import build_pd_store
 
 

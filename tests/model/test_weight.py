@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.cluster import Cluster, Instance, InstanceStats, Store
 from console.model.component import Role
-from console.model.measures import describe_load
+from console.model.results.measures import describe_load
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

@@ -12,12 +12,12 @@ from typing import cast
 
 import pytest
 
-from console.model.listed_rows import Kpi, KpiResult
-from console.model.ticket import Ticket, TicketEntry, TicketState, format_end
+from console.model.incidents.ticket import Ticket, TicketEntry, TicketState, format_end
+from console.model.session.listed_rows import Kpi, KpiResult
 from console.reports.kpi import calculate_kpis, list_outages
 from console.reports.period_figures import count_people
-from console.storage.audit import append
-from console.storage.audit_rows import LoginHour, list_login_hours
+from console.storage.audit_log.audit import append
+from console.storage.audit_log.audit_rows import LoginHour, list_login_hours
 from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
 from console.storage.runs import StoredRun

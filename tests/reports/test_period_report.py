@@ -150,7 +150,7 @@ def test_weekly_report_is_text_on_terminal_and_email_on_pipe(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-    monkeypatch.setattr("console.cli.period_report._has_terminal", lambda: has_terminal)
+    monkeypatch.setattr("console.cli.commands.period_report._has_terminal", lambda: has_terminal)
     assert run_cli(["report", "weekly", *options]) == ExitCode.OK
     printed = capsys.readouterr().out
     assert "# Resilience report" in printed

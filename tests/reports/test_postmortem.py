@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Diagnosis, Hypothesis
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import DetectionSource, Finding
-from console.model.ticket import Ticket, TicketEntry, TicketState
+from console.model.incidents.diagnosis import Diagnosis, Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding
+from console.model.incidents.ticket import Ticket, TicketEntry, TicketState
 from console.model.vocabulary import Symptom
 from console.reports.incident_report import IncidentReport
 from console.reports.postmortem import PostmortemCase, build_postmortem

@@ -17,8 +17,8 @@ import pytest
 
 from console.cli.common import CommandError
 from console.cli.main import run as run_command
-from console.cli.result_output import UNFINISHED, collect_results
-from console.experiments.chaoslib_journal import build_journal
+from console.cli.output.result_output import UNFINISHED, collect_results
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Run, RunMark
 from console.model.fault import Outcome, Refusal

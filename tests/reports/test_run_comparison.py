@@ -14,14 +14,14 @@ from types import SimpleNamespace
 import pytest
 
 from console.cli.main import run as run_cli
-from console.experiments.chaoslib_journal import build_journal
-from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
-from console.model.session_api import UnavailableError
+from console.model.results.campaign import Budget, Campaign, CampaignItem, CampaignState
+from console.model.session.session_api import UnavailableError
 from console.reports import run_comparison
 from console.reports.run_comparison import to_markdown
-from console.session.run_reports import Reports
+from console.session.history.run_reports import Reports
 from console.storage import Database, campaigns, runs, started_runs
 from console.storage.campaigns import StoredCampaign
 from console.util.structs import replace

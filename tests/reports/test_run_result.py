@@ -2,7 +2,7 @@
 
 from console.model.experiment import CriterionVerdict, Status
 from console.model.fault import Injection, Outcome
-from console.model.fault_record import FaultRecord, list_injected_since
+from console.model.injections.fault_record import FaultRecord, list_injected_since
 from console.reports.run_result import build_run_result, describe_criterion
 from tests.support.results import build_stored_run
 

@@ -5,7 +5,7 @@ The targets are 50ms for the p95 of the per-minute latency, and 0.1% for failed 
 
 from __future__ import annotations
 
-from console.model.listed_rows import KpiResult
+from console.model.session.listed_rows import KpiResult
 from console.reports.period_figures import measure_answers, measure_service, select_quiet_minutes
 from console.storage.fault_times import FaultTime
 from console.storage.watch_log import ClientMinute, ResponseTime

@@ -1,6 +1,6 @@
 """Test the parts of the weekly report that use data from outside its week."""
 
-from console.model.ticket import TicketState
+from console.model.incidents.ticket import TicketState
 from console.reports.period_figures import PeriodFigures
 from console.reports.weekly_email import WEEK_S, WeekContext, build_text
 from console.storage.runs import StoredRun

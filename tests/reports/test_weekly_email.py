@@ -6,8 +6,8 @@ import email
 import xml.etree.ElementTree as ET
 from email.policy import default
 
-from console.model.listed_rows import Kpi, KpiResult
-from console.model.ticket import TicketEntry
+from console.model.incidents.ticket import TicketEntry
+from console.model.session.listed_rows import Kpi, KpiResult
 from console.reports.markup import format_plain_text
 from console.reports.period_figures import PeriodFigures, format_kpi_table
 from console.reports.period_report import draw_outage_chart

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Diagnosis, Hypothesis
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import Diagnosis, Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.diagnosis import Ambiguity, Diagnosis
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Ambiguity, Diagnosis
+from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.session.deciding_tests import MIN_AMBIGUITY_S, DecidingTestSchedule
+from console.session.diagnosis.deciding_tests import MIN_AMBIGUITY_S, DecidingTestSchedule
 
 CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from console.model.listed_rows import KpiResult
-from console.model.session_api import UnavailableError
-from console.session.lookups import DAY_S, AuditReader, KpiReader
-from console.storage import Database, audit, watch_log
+from console.model.session.listed_rows import KpiResult
+from console.model.session.session_api import UnavailableError
+from console.session.history.lookups import DAY_S, AuditReader, KpiReader
+from console.storage import Database, watch_log
+from console.storage.audit_log import audit
 from console.storage.watch_log import WatchedTime
 
 

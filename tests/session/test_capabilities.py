@@ -7,7 +7,7 @@ from pathlib import Path
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import PlayOptions
-from console.model.session_api import Demo, Live, SessionApi, Transport
+from console.model.session.session_api import Demo, Live, SessionApi, Transport
 from console.monitor.observe.record import read_record
 from console.session.factory import open_session
 from console.session.options import Options

@@ -20,8 +20,8 @@ from console import log
 from console.cli.console_screen import save_theme
 from console.cli.main import run
 from console.faults import watchdog
-from console.session.diagnoser import save_tool_calls
-from console.session.flight_recorder import Recording
+from console.session.diagnosis.diagnoser import save_tool_calls
+from console.session.history.flight_recorder import Recording
 from console.settings import get_state_dir
 from console.sim.server import _remove_leftovers
 from console.storage import Database, StorageError

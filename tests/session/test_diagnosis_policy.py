@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.incidents.incident import Incident
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.session.diagnosis_policy import DiagnosisPolicy
+from console.session.diagnosis.diagnosis_policy import DiagnosisPolicy
 from console.settings import DiagnoseSettings
 
 

@@ -7,10 +7,10 @@ import socket
 import pytest
 
 from console.model.cluster import Cluster, Store, StoreMetrics
-from console.model.diagnosis import Ambiguity
+from console.model.incidents.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
 from console.monitor.observe.addresses import ComponentAddresses
-from console.session.deciding_tests import PORT_REQUESTS, run_deciding_test
+from console.session.diagnosis.deciding_tests import PORT_REQUESTS, run_deciding_test
 
 
 def build_ambiguity(probe: str) -> Ambiguity:

@@ -17,20 +17,20 @@ import pytest
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
+from console.faults.revert.revert_scheduler import OTHER_PROCESS_GRACE_S
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
-from console.model.session_events import Injected, RevertBegun, SessionEvent
+from console.model.session.session_events import Injected, RevertBegun, SessionEvent
 from console.monitor.impact.measurement import ImpactLog
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
-from console.session.diagnoser import Diagnoser
-from console.session.flight_recorder import Recording
+from console.session.diagnosis.diagnoser import Diagnoser
+from console.session.fault_records.rendering import list_marks
+from console.session.fault_records.tracker import FaultTracker
+from console.session.history.flight_recorder import Recording
 from console.session.operations import Operations
-from console.session.records.rendering import list_marks
-from console.session.records.tracker import FaultTracker
 from console.session.resources import SessionResources
 from console.session.sinks import RecordSink, Sinks
 from console.storage import Database

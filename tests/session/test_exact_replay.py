@@ -16,7 +16,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.model.fault import InjectionRequest
 from console.monitor.observe.record import read_record
 from console.reports.incident_report import evaluate_record
-from console.session.flight_recorder import Recording
+from console.session.history.flight_recorder import Recording
 from console.session.resources import SessionResources
 
 pytestmark = pytest.mark.thorough

@@ -10,26 +10,26 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
 from console.model.component import Role
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Target
-from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.injections.fault_record import FaultRecord
 from console.model.observation import CONSOLE, Observation
-from console.model.session_events import FaultRemoved, Injected, RevertBegun
+from console.model.session.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.fault_outcome import build_outcome
 from console.monitor.impact.measurement import ImpactLog
+from console.session.fault_records.events import describe_result, list_record_events
+from console.session.fault_records.rendering import apply_records
+from console.session.fault_records.tracker import FaultTracker
 from console.session.game_master import hide_injection
-from console.session.records.events import describe_result, list_record_events
-from console.session.records.rendering import apply_records
-from console.session.records.tracker import FaultTracker
 from console.session.timeline import MAX_EVENTS, Timeline
 from console.util.structs import replace
 from tests.ui import fakes

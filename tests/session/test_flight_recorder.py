@@ -9,7 +9,7 @@ import pytest
 
 from console.model.observation import Observation
 from console.monitor.observe.record import read_record
-from console.session.flight_recorder import Recording
+from console.session.history.flight_recorder import Recording
 from tests.util.secret_shapes import PASSWORD_TEXTS
 
 

@@ -24,7 +24,7 @@ from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.platform import Orphan
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outcome, Revert, Target
-from console.model.session_events import Noted, Reverted, SessionEvent
+from console.model.session.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
 from console.session import lab_supervisor

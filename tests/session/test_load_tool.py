@@ -20,7 +20,7 @@ from console.model.exit_codes import ExitCode
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode
 from console.monitor.observe.record import read_record
-from console.session import load_tool_controller
+from console.session.clients import load_tool_controller
 from console.session.live import Session
 from console.session.options import Options
 from console.tikv.ycsb_output import parse_interval

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from console.faults import revert_procedure
+from console.faults.revert import revert_procedure
 from console.model.fault import Injection, InjectionEvent, Outcome, Refusal, Revert, Target
 from console.platforms.docker import commands as lab_commands
 from console.platforms.docker import platform as docker_platform
@@ -23,7 +23,8 @@ from console.platforms.docker.faults import orphans
 from console.session import offline_revert
 from console.session.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
 from console.settings import Settings, get_config_path, get_state_dir
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, remember_lab, set_disarmed

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from console.model.cluster import Cluster
+from console.session.clients.own_reads import NOT_ALLOWED, TURNED_OFF
 from console.session.live import Session
 from console.session.options import Options
-from console.session.own_reads import NOT_ALLOWED, TURNED_OFF
 from console.settings import ObserveSettings, Settings
 from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
 from console.sim.physics.world import World

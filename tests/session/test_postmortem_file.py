@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from console.model.ticket import TicketAct
-from console.session.tickets import Tickets, draft_postmortem, write_postmortem
+from console.model.incidents.ticket import TicketAct
+from console.session.history.tickets import Tickets, draft_postmortem, write_postmortem
 from console.storage import Database, tickets
 from tests.storage.builders import EXIT_SIGHTING
 

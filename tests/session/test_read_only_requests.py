@@ -11,7 +11,7 @@ import grpclib.client
 import pytest
 from aiohttp import web
 
-from console.model.sql_evidence import InspectionTopic
+from console.model.sql.sql_evidence import InspectionTopic
 from console.session.options import Options
 from console.session.simulation.sql_evaluation import run_sql_outage
 from console.sim import sql_driver

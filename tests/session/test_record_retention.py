@@ -14,8 +14,8 @@ import pytest
 from console.model.observation import Observation
 from console.monitor.observe import record
 from console.monitor.observe.record import RecordWriter, list_parts, read_record
-from console.session import flight_recorder
-from console.session.flight_recorder import Recording, compress_ended_records, lock_record, remove_old_records
+from console.session.history import flight_recorder
+from console.session.history.flight_recorder import Recording, compress_ended_records, lock_record, remove_old_records
 from console.settings import RecordSettings
 from console.storage import Database
 from console.storage.runs import list_needed_records

@@ -10,10 +10,10 @@ from typing import cast
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.session_events import Noted, RepositoryEvent, SessionEvent
+from console.model.session.session_events import Noted, RepositoryEvent, SessionEvent
 from console.monitor.diagnose.llm.bundle import build_bundle
+from console.session.history.watch_feeds import RepositoryFeed
 from console.session.resources import SessionResources
-from console.session.watch_feeds import RepositoryFeed
 from console.storage import Database, watch_news
 
 from .incidents import WALL_OFFSET, build_diagnosed_incident

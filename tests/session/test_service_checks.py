@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.listed_rows import ServiceState, ServiceStatus
+from console.model.session.listed_rows import ServiceState, ServiceStatus
 from console.session import service_checks
 from console.session.service_checks import ServiceChecks
 from console.settings import AlertRoute, DiscordSettings, GitHubSettings, ServiceSettings, Settings

@@ -11,12 +11,12 @@ from typing import Any, cast
 
 import pytest
 
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.experiment import Run, Status
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert, Target
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import LAB
-from console.model.session_events import (
+from console.model.session.session_events import (
     DiagnosisDone,
     FaultRemoved,
     IncidentChange,
@@ -31,7 +31,7 @@ from console.model.session_events import (
 )
 from console.model.vocabulary import Symptom
 from console.monitor.observe.record import read_record
-from console.session.flight_recorder import Recording
+from console.session.history.flight_recorder import Recording
 from console.session.sinks import IncidentChanges, LogSink, RecordSink, Sinks
 from console.util.structs import replace
 

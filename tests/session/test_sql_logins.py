@@ -12,7 +12,7 @@ import pymysql
 import pytest
 
 from console.cli.main import run
-from console.model.sql_evidence import InspectionTopic, SqlRates
+from console.model.sql.sql_evidence import InspectionTopic, SqlRates
 from console.session.simulation.sql_evaluation import run_sql_outage, score_sql_outage
 from console.session.sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 from console.sim.evaluate.sql_outages import SQL_OUTAGES, SqlOutage

@@ -10,7 +10,7 @@ import pytest
 from console.model.cluster import ClientErrorBurst, Cluster, Probe, Store, Workload
 from console.model.observation import Reach
 from console.model.vocabulary import ClientErrorKind
-from console.session.stuck_client import is_client_stuck, lacks_connection
+from console.session.clients.stuck_client import is_client_stuck, lacks_connection
 from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic
 from tests.ui.parts import build_container

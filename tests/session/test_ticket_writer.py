@@ -20,25 +20,25 @@ from typing import Any, cast
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
-from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.incident import DetectionSource, Finding, Incident
-from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
-from console.model.ticket import Ticket, TicketState, identify_cause
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.incidents.ticket import Ticket, TicketState, identify_cause
+from console.model.injections.fault_record import FaultRecord, RecordedIncident
+from console.model.session.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.view import Mode
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.measurement import ImpactLog
 from console.reports.kpi import DOWN_SYMPTOMS
-from console.session import ticket_writer
-from console.session.records.impact import align_ended_incidents
-from console.session.records.tracker import FaultTracker
+from console.session.fault_records.impact import align_ended_incidents
+from console.session.fault_records.tracker import FaultTracker
+from console.session.history import ticket_writer
+from console.session.history.ticket_writer import MIN_HEALTHY_S, TicketWriter
+from console.session.history.tickets import Tickets
 from console.session.resources import SessionResources
-from console.session.ticket_writer import MIN_HEALTHY_S, TicketWriter
-from console.session.tickets import Tickets
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
 from console.util.structs import replace

@@ -7,9 +7,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-from console.model.session_events import Noted, SessionEvent
+from console.model.session.session_events import Noted, SessionEvent
+from console.session.history.watch_feeds import UnsentAlertFeed
 from console.session.resources import SessionResources
-from console.session.watch_feeds import UnsentAlertFeed
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_unsent_alerts
 
 

@@ -12,16 +12,16 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import Cluster
-from console.model.correct_diagnosis import find_answer_word
-from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.fault import Injection, InjectionRequest, Target
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.correct_diagnosis import find_answer_word
+from console.model.incidents.diagnosis import Diagnosis, Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.measurement import ImpactLog
-from console.session.records.events import describe_result
-from console.session.records.tracker import FaultTracker
-from console.session.verdict import score_diagnosis
+from console.session.diagnosis.verdict import score_diagnosis
+from console.session.fault_records.events import describe_result
+from console.session.fault_records.tracker import FaultTracker
 from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 

@@ -12,8 +12,8 @@ from unittest import mock
 
 from console.model.cluster import Cluster, Workload
 from console.model.view import Mode
+from console.session.history.watch_log import WatchLog
 from console.session.resources import SessionResources
-from console.session.watch_log import WatchLog
 from console.storage import Database
 from console.storage.watch_log import ClientMinute, list_answer_times, list_minutes, list_watched_times
 from console.util.structs import replace

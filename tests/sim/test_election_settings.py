@@ -7,7 +7,7 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import Cluster
-from console.model.election_settings import PdSettings, RaftSettings, read_pd_settings, read_raft_settings
+from console.model.servers.election_settings import PdSettings, RaftSettings, read_pd_settings, read_raft_settings
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec

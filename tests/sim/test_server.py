@@ -125,7 +125,19 @@ def test_server_survives_client_disconnects(sim: SimServer) -> None:
 def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
     """The command prints NAME=VALUE lines, ends with 0 and leaves nothing behind."""
     process = subprocess.Popen(
-        [sys.executable, "-m", "console.cli.sim", "--seed", "5", "--speed", "5", "--stores", "4", "--project", "mylab"],
+        [
+            sys.executable,
+            "-m",
+            "console.cli.commands.sim",
+            "--seed",
+            "5",
+            "--speed",
+            "5",
+            "--stores",
+            "4",
+            "--project",
+            "mylab",
+        ],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -164,7 +176,7 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
 def test_wrong_option_is_a_one_line_error(tmp_path: Path) -> None:
     """The exit code is 2, without a traceback."""
     result = subprocess.run(
-        [sys.executable, "-m", "console.cli.sim", "--stores", "none"],
+        [sys.executable, "-m", "console.cli.commands.sim", "--stores", "none"],
         capture_output=True,
         text=True,
         timeout=30,

@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from console.model.ycsb_keys import build_key, find_split_keys
+from console.model.clients.ycsb_keys import build_key, find_split_keys
 from console.sim.physics.client.histogram import Histogram, round_up_to_hdr
 from console.sim.physics.client.ycsb_text import format_summary
 from console.sim.physics.network.netns import Rule

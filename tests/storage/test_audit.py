@@ -15,8 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from console.storage import Database, StorageError, audit, audit_anchor
-from console.storage.audit_anchor import ANCHORS_FILE, GENESIS_HASH, HEAD_FILE, KEY_FILE
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit, audit_anchor
+from console.storage.audit_log.audit_anchor import ANCHORS_FILE, GENESIS_HASH, HEAD_FILE, KEY_FILE
 from console.storage.backup import back_up
 from console.storage.database import DATABASE_FILE, open_database
 from console.util.correlation import use_correlation_id

@@ -16,7 +16,8 @@ import pytest
 from console.cli.main import run as command
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Target
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.backup import EXPORTED_TABLES, back_up, export_tables
 from console.storage.journal import Journal
 

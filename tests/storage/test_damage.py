@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 
 from console.model.fault import InjectionEvent
-from console.storage import Database, audit
+from console.storage import Database
+from console.storage.audit_log import audit
 from console.storage.backup import export_tables
 from console.storage.connection import open_copy
 from console.storage.database import DATABASE_FILE

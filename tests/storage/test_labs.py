@@ -9,7 +9,7 @@ import pytest
 
 from console.model.fault import Injection, InjectionState, Target
 from console.storage import Database
-from console.storage.audit import AuditTrail, read_rows, verify
+from console.storage.audit_log.audit import AuditTrail, read_rows, verify
 from console.storage.journal import Journal
 from console.storage.labs import (
     KnownLab,

@@ -12,7 +12,7 @@ from console.experiments import library
 from console.experiments.parser import ExperimentDocument, read_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
-from console.model.experiment_titles import _TITLES_BY_FORMER_TITLE, resolve_title
+from console.model.results.experiment_titles import _TITLES_BY_FORMER_TITLE, resolve_title
 from console.storage import Database, runs
 from console.suites.app.faults import APPLICATION_FAULTS
 

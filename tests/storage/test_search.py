@@ -9,14 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from console.model.diagnosis import Advice
-from console.model.listed_rows import FoundIn
-from console.model.session_api import UnavailableError
-from console.model.session_events import RepositoryEvent
-from console.model.ticket import TicketAct
-from console.session.text_search import TextSearch
-from console.storage import Database, StorageError, audit, tickets, watch_news
+from console.model.incidents.diagnosis import Advice
+from console.model.incidents.ticket import TicketAct
+from console.model.session.listed_rows import FoundIn
+from console.model.session.session_api import UnavailableError
+from console.model.session.session_events import RepositoryEvent
+from console.session.history.text_search import TextSearch
+from console.storage import Database, StorageError, tickets, watch_news
 from console.storage.advice import add_advice
+from console.storage.audit_log import audit
 from console.storage.database import DATABASE_FILE
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.search import search_texts

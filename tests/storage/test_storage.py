@@ -19,7 +19,8 @@ from pathlib import Path
 import pytest
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.labs import (
     EMBEDDED_PREFIX,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.ticket import TicketAct, TicketState
+from console.model.incidents.ticket import TicketAct, TicketState
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError
 from console.util.structs import replace

@@ -14,7 +14,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from console.cli import app, rehearse
+from console.cli.commands import app
+from console.cli.commands.experiments import rehearse
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.session.live import Session

@@ -7,13 +7,13 @@ from unittest.mock import AsyncMock
 import pytest
 from textual.events import Key
 
-from console.cli.option_groups import ClusterArgs
+from console.cli.options.option_groups import ClusterArgs
 from console.cli.task_launcher import install_launcher
-from console.model.builtin_load import LoadRequest
 from console.model.checks import CheckStatus
+from console.model.clients.builtin_load import LoadRequest
 from console.model.fault import InjectionRequest
-from console.model.session_api import RefusedError
-from console.model.tasks import TEST_RUNNING, Task
+from console.model.session.session_api import RefusedError
+from console.model.session.tasks import TEST_RUNNING, Task
 from console.monitor.impact.impact_text import label_period
 from console.session.factory import open_session
 from console.session.options import Options

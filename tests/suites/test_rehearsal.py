@@ -11,7 +11,7 @@ from console.experiments.parser import parse_document
 from console.experiments.runs.harness import RunHarness
 from console.experiments.validation import check_experiment
 from console.faults.kind import Undo
-from console.faults.revert_procedure import RevertPace
+from console.faults.revert.revert_procedure import RevertPace
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.fault import Outcome, Refusal
@@ -19,7 +19,8 @@ from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
-from console.storage import Database, audit
+from console.storage import Database
+from console.storage.audit_log import audit
 from console.suites.progress import ProgressEvent
 from console.suites.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from tests.experiments.served import build_short_experiment

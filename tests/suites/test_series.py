@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from console.cli import cluster
+from console.cli.commands import cluster
 from console.cli.main import run
-from console.model.checklist import ChecklistRow
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
-from console.model.tasks import Task
+from console.model.results.checklist import ChecklistRow
+from console.model.session.tasks import Task
 from console.suites.checklist import apply_event, create_checklist
 from console.suites.cluster.trial import ScenarioTrial
 from console.suites.progress import Phase, ProgressEvent

@@ -13,14 +13,14 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
-from console.faults.guard_input_reader import GuardInputReader
 from console.faults.platform import get_platform
-from console.model.builtin_load import LoadRequest
+from console.faults.safety.guard_input_reader import GuardInputReader
+from console.model.clients.builtin_load import LoadRequest
 from console.model.consistency import CheckRequest, Verdict
 from console.model.fault import InjectionRequest, Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import OpenError, PlatformError
-from console.model.refusal_code import RefusalCode
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.session import lab_opening
 from console.session.factory import open_session
 from console.session.live import Session

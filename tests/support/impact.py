@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster
-from console.model.fault_record import list_injected_spans
+from console.model.injections.fault_record import list_injected_spans
 from console.model.view import View
 from console.monitor.impact.measurement import ImpactLog
 from console.util.structs import replace

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from console.cli.main import run
 from console.extras.drills import task_watch
-from console.faults import guard
+from console.faults.safety import guard
 from console.model.health import cluster_level
 from console.monitor.observe import held_connection
 

@@ -1,12 +1,12 @@
 """Builds results, and renders them as plain text for assertions."""
 
-from console.model.checklist import Checklist
 from console.model.experiment import Status
 from console.model.fault import Outcome
+from console.model.results.checklist import Checklist
 from console.model.view import View
 from console.storage.runs import StoredRun
 from console.ui.closing_card import ClosingCard
-from console.ui.result_text import draw_for_terminal
+from console.ui.results.result_text import draw_for_terminal
 from console.ui.styled_text import get_plain_text
 
 

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import aiomysql
 import pytest
 
-from console.model.sql_evidence import ConnectResult, InspectionTopic
+from console.model.sql.sql_evidence import ConnectResult, InspectionTopic
 from console.monitor.impact.sql_text import describe_statement
 from console.settings import SqlSettings
 from console.tidb import sql_access, sql_inspection

@@ -13,7 +13,7 @@ from console.model.component import Role
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.session.application_sql import build_sql_probe
+from console.session.clients.application_sql import build_sql_probe
 from console.settings import ApplicationSettings, SqlSettings
 from console.tidb.sql_probe import SqlProbe
 from tests.support.mariadb import MariaDb, run_mariadb

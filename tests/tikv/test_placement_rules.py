@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.placement import PlacedStore, VoterRule
+from console.model.servers.placement import PlacedStore, VoterRule
 from console.tikv.pd_responses import ResponseError
 from console.tikv.placement_rules import list_layouts, parse_ranges, parse_replication_config
 

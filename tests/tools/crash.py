@@ -21,8 +21,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from console.faults import revert_procedure
-from console.faults.markers import read_markers, release_markers
+from console.faults.other_users.markers import read_markers, release_markers
+from console.faults.revert import revert_procedure
 from console.model.component import PLAIN_ROLES
 from console.model.platform import OpenError
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint

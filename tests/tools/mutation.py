@@ -41,7 +41,7 @@ OUTCOME_BY_EXIT_CODE = {0: "survived", 1: "killed", -signal.SIGXCPU: "killed"}
 # For each area: glob patterns of its modules in console/, and of its test files in tests/.
 AREAS = {
     "guard": (
-        "faults/guard.py",
+        "faults/safety/guard.py",
         "faults/test_guard*.py faults/test_domains.py faults/test_overlap.py faults/test_region_peers.py "
         "faults/test_refusals.py",
     ),
@@ -51,7 +51,7 @@ AREAS = {
         "faults/test_region_*.py",
     ),
     "revert": (
-        "faults/revert_procedure.py",
+        "faults/revert/revert_procedure.py",
         "faults/test_revert_[ps]*.py faults/test_reverting.py faults/test_late_calls.py faults/test_early_end.py "
         "faults/test_unapplied.py faults/test_down_time.py faults/test_slow_store_eviction.py",
     ),
@@ -62,7 +62,7 @@ AREAS = {
     ),
     "sql": (
         "monitor/detect/sql_rules.py monitor/detect/sql_baseline.py monitor/detect/detectors/sql.py "
-        "model/database_time.py",
+        "model/sql/database_time.py",
         "monitor/detect/test_sql_rule*.py monitor/detect/test_sql_baseline.py monitor/diagnose/test_sql_outages.py "
         "model/test_database_time.py",
     ),

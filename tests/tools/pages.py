@@ -8,7 +8,7 @@ from itertools import groupby
 from pathlib import Path
 
 from console.faults.apply import MAX_PENDING_CALL_S
-from console.faults.revert_procedure import END_PERIOD_S
+from console.faults.revert.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC

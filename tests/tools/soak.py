@@ -26,7 +26,7 @@ from console.demo.tape.virtual_session import open_virtual_session
 from console.demo.tape.virtual_session import run_in_virtual_time as run_at_once
 from console.model.fault import InjectionRequest, Refusal
 from console.session.factory import open_session
-from console.session.flight_recorder import Recording
+from console.session.history.flight_recorder import Recording
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec

@@ -1,10 +1,10 @@
 """Task plans and test checklists for UI tests."""
 
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.checks import CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import ResultSummary
-from console.model.tasks import Task, TaskChoice, TaskPlan
+from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.session.tasks import Task, TaskChoice, TaskPlan
 from console.util.structs import replace
 
 CHOICES = (

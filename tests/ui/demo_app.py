@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from console.model.fault import InjectionRequest
-from console.model.session_api import SessionApi
+from console.model.session.session_api import SessionApi
 from console.ui.app import ConsoleApp
 from console.ui.app_options import HostServices
 from console.ui.app_runner import run_app

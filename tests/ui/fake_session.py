@@ -7,15 +7,23 @@ from collections.abc import AsyncGenerator, Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from console.model.checklist import Checklist
 from console.model.consistency import CheckPreview, CheckRequest
-from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
-from console.model.lab_check import LabCheck
-from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
-from console.model.session_api import Demo, Live, Transport, UnavailableError
-from console.model.tasks import Task, TaskPlan
-from console.model.ticket import Ticket, TicketAct, TicketEntry
+from console.model.incidents.diagnosis import Advice, AttachedFile, DiagnosisStatus
+from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry
+from console.model.labs.lab_check import LabCheck
+from console.model.results.checklist import Checklist
+from console.model.session.listed_rows import (
+    AuditEntry,
+    Comparison,
+    Kpi,
+    ReportEntry,
+    SearchResult,
+    ServiceStatus,
+    TrialEntry,
+)
+from console.model.session.session_api import Demo, Live, Transport, UnavailableError
+from console.model.session.tasks import Task, TaskPlan
 from console.model.view import ComponentDetails, ExperimentEntry, View
 from console.util.own_process import BEAT_S
 from console.util.structs import replace

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.checklist import Checklist
 from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
-from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
-from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.cluster_level import Level
+from console.model.incidents.diagnosis import DiagnosisStatus
+from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.result_summary import ResultSummary
+from console.model.results.checklist import Checklist
 from console.model.view import (
     Chapter,
     ExperimentEntry,

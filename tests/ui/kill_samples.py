@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisSections, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Outcome, Revert, Target
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisSections, DiagnosisStatus, Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.view import TimelineEvent
 from console.model.vocabulary import Symptom
 from console.util.structs import replace

@@ -8,11 +8,11 @@ import time
 from dataclasses import dataclass
 
 from console.model.cluster import TrafficSample
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
-from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.cluster_level import Level
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.incidents.incident import Incident
+from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.view import RevertProgress, TimelineEvent, View
 from console.util.structs import replace
 from tests.support.builders import build_traffic

@@ -15,7 +15,7 @@ from console.model.consistency import CheckRequest
 from console.model.fault import InjectionRequest
 from console.model.view import View
 from console.monitor.observe.record import FlightRecord, read_record
-from console.session.flight_recorder import Recording
+from console.session.history.flight_recorder import Recording
 from console.session.resources import SessionResources
 from console.sim.physics.kernel.kernel import ClusterSpec
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
-from console.model.listed_rows import (
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus, SuggestedAction
+from console.model.incidents.ticket import Ticket, TicketEntry, TicketState
+from console.model.session.listed_rows import (
     AuditEntry,
     Comparison,
     ComparisonRow,
@@ -17,7 +18,6 @@ from console.model.listed_rows import (
     TrialEntry,
     TrialOutcome,
 )
-from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.view import DrillSheet, UsageSeries
 from console.util.structs import replace
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from console.model.cluster import Cluster, TrafficSample, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.view import ChartMark
 from console.monitor.impact.measurement import ImpactLog
 from console.ui.panes.check_line import draw_check_legend, draw_check_line

@@ -15,11 +15,11 @@ from console.demo.script import find_script
 from console.demo.tape.virtual_session import play_demo
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
-from console.model.fault_record import FaultRecord
+from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.measurement import ImpactLog
-from console.session.records.tracker import FaultTracker
+from console.session.fault_records.tracker import FaultTracker
 from console.ui.closing_card import ClosingCard
-from console.ui.result_export import draw_svg, format_markdown
+from console.ui.results.result_export import draw_svg, format_markdown
 from console.util.private_text import hide_private
 from console.util.structs import replace
 from tests.monitor.detect.builders import ENDED, end_server

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from console.model.client_impact import TrafficHistory
+from console.model.clients.client_impact import TrafficHistory
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.monitor.impact.impact_text import describe_impact, summarize_impact

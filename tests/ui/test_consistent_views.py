@@ -17,7 +17,7 @@ import pytest
 
 from console.model.component import Role
 from console.model.fault import InjectionState
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.view import View
 from console.monitor.observe.record import read_record

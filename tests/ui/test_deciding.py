@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.diagnosis import Ambiguity
+from console.model.incidents.diagnosis import Ambiguity
 from console.model.view import View
 from console.util.structs import replace
 

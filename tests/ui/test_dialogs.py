@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.guard import MAX_DURATION_S, MIN_DURATION_S
+from console.faults.safety.guard import MAX_DURATION_S, MIN_DURATION_S
 from console.model.component import Role
 from console.model.fault import Refusal
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.ui.overlays.command import CommandPrompt
 from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject, list_targets
 from console.ui.overlays.preview import DURATION_PARAM, PreviewForm, choose_step

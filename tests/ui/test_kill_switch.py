@@ -15,7 +15,7 @@ import pytest
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionState
-from console.model.lab_check import ForeignFault, LabCheck
+from console.model.labs.lab_check import ForeignFault, LabCheck
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
 from tests.support.marks import parametrize_first_quick
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.model.builtin_load import LoadRequest
+from console.model.clients.builtin_load import LoadRequest
 from console.model.fault import InjectionRequest
 from console.model.health.component_status import RECOVERING
 from console.monitor.impact.cluster_status import Impact, build_cluster_status, evaluate_shown_regions

@@ -23,9 +23,9 @@ import pytest
 
 from console.model.cluster import ClientErrorBurst, Cluster
 from console.model.component import Role
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
-from console.model.fault_record import FaultRecord
-from console.model.lab_check import ForeignFault
+from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.injections.fault_record import FaultRecord
+from console.model.labs.lab_check import ForeignFault
 from console.model.view import TimelineEvent, View
 from console.model.vocabulary import ClientErrorKind
 from console.ui.panes.diagnosis import build_other_incidents

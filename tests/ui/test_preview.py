@@ -9,7 +9,7 @@ import pytest
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.component import Role
 from console.model.fault import InjectionRequest, Preview
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.ui.overlays.preview import PreviewForm
 

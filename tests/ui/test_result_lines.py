@@ -9,16 +9,16 @@ import pytest
 
 from console.cli.main import cli
 from console.model.application import Period
-from console.model.checklist import ScenarioChart
 from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import INLINE_COMMAND, Advice
+from console.model.results.checklist import ScenarioChart
 from console.storage.checklists import read_checklist
 from console.suites.checklist import add_hang, limit_rerun_to_failures
 from console.suites.shell_options import ShellOptions
-from console.ui.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
-from console.ui.result_table import draw_rows
-from console.ui.result_text import draw_for_terminal, write_result
+from console.ui.results.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
+from console.ui.results.result_table import draw_rows
+from console.ui.results.result_text import draw_for_terminal, write_result
 from console.ui.styled_text import get_plain_text, measure_width
 from console.util.safe_output import CleanStream
 from console.util.structs import replace

@@ -15,7 +15,7 @@ import pytest
 from textual.css.query import NoMatches
 
 from console.model.cluster import Cluster, SourceHealth
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.incident import DetectionSource, Finding
 from console.model.view import ComponentDetails
 from console.model.vocabulary import Symptom
 from console.monitor.impact.cluster_status import build_cluster_status

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.component import Role
-from console.model.diagnosis import Diagnosis
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import DetectionSource, Finding, Incident
-from console.model.sql_causes import Layer, SqlCause, SqlExplanation
-from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
+from console.model.incidents.diagnosis import Diagnosis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.sql.sql_causes import Layer, SqlCause, SqlExplanation
+from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
 from console.model.view import View
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.ambiguity import compare_diagnoses
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.session.records.milestones import build_observed_record
+from console.session.fault_records.milestones import build_observed_record
 from console.ui.cluster_map.endpoint import describe_endpoint
 from console.ui.panes.timer import describe_client_impact
 from console.util.structs import replace

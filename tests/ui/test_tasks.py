@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from console.model.tasks import TEST_RUNNING, Task
+from console.model.session.tasks import TEST_RUNNING, Task
 from console.model.view import Mode
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.tasks import TasksScreen

@@ -10,7 +10,7 @@ from rich.color import Color, ColorSystem
 from rich.segment import Segment
 from textual.theme import Theme
 
-from console.model.theme_names import THEMES
+from console.model.session.theme_names import THEMES
 from console.settings import Settings
 from console.ui.themes import ALL_THEMES, BORDERS_BY_THEME, choose_default_theme, choose_theme, find_next_theme
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.ticket import TicketAct
+from console.model.incidents.ticket import TicketAct
 from console.ui.screens.incidents import build_incident_cells
 from console.util.structs import replace
 

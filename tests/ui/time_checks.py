@@ -6,13 +6,13 @@ import re
 
 import pytest
 
-from console.model.fault_record import FaultRecord
+from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import build_outcome
 from console.ui.closing_card import ClosingCard
 from console.ui.panes.timer import list_later_timings, list_timings
-from console.ui.result_export import format_markdown
+from console.ui.results.result_export import format_markdown
 from console.util.formatting import format_duration
 
 DURATION = r"(\d+s|\d+min(?: \d+s)?)"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import console
-from console.model.tasks import Task
+from console.model.session.tasks import Task
 from console.suites.checklist import create_checklist
 from console.suites.cluster.lifecycle import finish_test
 from console.suites.cluster.results import ClusterReport
@@ -16,11 +16,11 @@ from console.util.structs import replace
 
 # These add a random ID, or create their files exclusively.
 UNIQUE_BY_OTHER_MEANS = {
-    "cli/backup.py",
+    "cli/commands/backup.py",
     "workloads/consistency/config.py",
     "experiments/runs/experiment.py",
     "extras/assessment/asked_world.py",
-    "session/flight_recorder.py",
+    "session/history/flight_recorder.py",
 }
 
 

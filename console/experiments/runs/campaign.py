@@ -16,17 +16,18 @@ from typing import Any
 from msgspec import to_builtins
 
 from console.experiments.budget import calculate_spending, find_budget_excess
-from console.experiments.chaoslib_secrets import REDACTED_TEXT, remove_inline_secrets, restore_inline_secrets
+from console.experiments.chaoslib.chaoslib_secrets import REDACTED_TEXT, remove_inline_secrets, restore_inline_secrets
 from console.experiments.parser import ExperimentDocument, ReadingError, read_document
 from console.experiments.run_state import RunState
 from console.experiments.validation import check_experiment
-from console.model.campaign import Campaign, CampaignSpending, CampaignState, ItemState
 from console.model.experiment import Experiment, Run, Status
 from console.model.fault import Outcome
 from console.model.health.cluster_level import Level
-from console.model.refusal_code import RefusalCode
+from console.model.injections.refusal_code import RefusalCode
+from console.model.results.campaign import Campaign, CampaignSpending, CampaignState, ItemState
 from console.session.options import Options
-from console.storage import StorageError, audit, campaigns
+from console.storage import StorageError, campaigns
+from console.storage.audit_log import audit
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.util.safe_output import clean_line
 from console.util.structs import replace

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from console.experiments import chaoslib_runner
 from console.experiments.analysis import RunSetting, evaluate_run
-from console.experiments.chaoslib_journal import build_journal
-from console.experiments.chaoslib_secrets import remove_inline_secrets
+from console.experiments.chaoslib import chaoslib_runner
+from console.experiments.chaoslib.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_secrets import remove_inline_secrets
 from console.experiments.criteria import add_application_criteria, list_oracles
 from console.experiments.file_format import add_lab
 from console.experiments.protocol import Execution, SampleListener
@@ -21,33 +21,34 @@ from console.experiments.run_state import DiagnosisSummary
 from console.experiments.runtime_block import is_dry
 from console.faults.actor import Actor
 from console.faults.canary_access import LabCanaryAccess
-from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
+from console.faults.safety.guard import describe_disarmed
+from console.faults.safety.write_consent import Writer, wait_for_consent
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.store_status import write_raft_settings
-from console.faults.write_consent import Writer, wait_for_consent
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
-from console.model.election_advice import ElectionSettings
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
-from console.model.fault_catalogue import FAULTS
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
+from console.model.fault_types import FAULTS
+from console.model.incidents.incident import Incident
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
-from console.model.run_values import RunEvent
+from console.model.results.run_values import RunEvent
 from console.model.scratch import ServerSetting
-from console.model.session_api import RefusedError
-from console.model.session_events import RunEnded
+from console.model.servers.election_advice import ElectionSettings
+from console.model.session.session_api import RefusedError
+from console.model.session.session_events import RunEnded
 from console.monitor.detect.crashes import ExpectedExit
 from console.monitor.observe.instance_facts import ENVIRONMENT_LABEL
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_report import build_report
-from console.storage import Database, audit, runs, started_runs
+from console.storage import Database, runs, started_runs
+from console.storage.audit_log import audit
 from console.tikv.canary import NO_CLIENT, NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
 from console.util.correlation import use_correlation_id

@@ -20,17 +20,17 @@ from console.experiments.run_state import RunState
 from console.experiments.schedule_file import BASELINE_S, REST_S, build_file, describe_schedule
 from console.experiments.shrinking import shrink
 from console.experiments.validation import check_experiment
-from console.faults.guard import describe_disarmed
-from console.model.campaign import Budget, CampaignSpending
+from console.faults.safety.guard import describe_disarmed
 from console.model.component import Role
 from console.model.consistency import CHECKED_COMPONENT, Verdict
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Run
 from console.model.fault import InjectionRequest, Refusal
-from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
+from console.model.fault_types import BACKGROUND_KINDS, FAULTS
+from console.model.injections.refusal_code import RefusalCode
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
+from console.model.results.campaign import Budget, CampaignSpending
 from console.util.structs import replace
 
 from .experiment import StepListener, create_run_id, run_experiment

@@ -15,8 +15,9 @@ from pathlib import Path
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.fault import Outcome
-from console.model.ticket import WHOLE_CLUSTER, TicketAct
-from console.storage import Database, StorageError, audit, tickets
+from console.model.incidents.ticket import WHOLE_CLUSTER, TicketAct
+from console.storage import Database, StorageError, tickets
+from console.storage.audit_log import audit
 from console.util.data_folder import make_private_folder
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets

@@ -8,9 +8,9 @@ from pathlib import Path
 from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import Experiment
 from console.model.fault import Injection, InjectionRequest, Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.session.live import Session
 from console.storage import runs
 

@@ -8,18 +8,19 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from console.model.checklist import Checklist
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.fault import Outcome
-from console.model.fault_record import list_injected_since
+from console.model.injections.fault_record import list_injected_since
 from console.model.result_summary import build_unmeasured_summary
-from console.model.run_values import Gate
-from console.model.session_api import RefusedError
-from console.model.tasks import TEST_RUNNING
+from console.model.results.checklist import Checklist
+from console.model.results.run_values import Gate
+from console.model.session.session_api import RefusedError
+from console.model.session.tasks import TEST_RUNNING
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.reports.run_result import build_run_result, describe_criterion
 from console.session.live import Session
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace

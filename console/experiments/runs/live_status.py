@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from console.model.experiment import CriterionVerdict, GateResult
-from console.model.measures import SAMPLED_MEASURES, Measure
-from console.model.run_behaviour import find_phase_median
+from console.model.results.measures import SAMPLED_MEASURES, Measure
+from console.model.results.run_behaviour import find_phase_median
 from console.model.view import Gauge
 
 from ..analysis import measure_run

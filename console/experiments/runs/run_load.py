@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from console.experiments.baseline_phase import MAX_WARM_UP_S
-from console.faults.builtin_load import BUILTIN_LOAD_KINDS, read_builtin_load
-from console.model.builtin_load import LoadRequest
+from console.experiments.phases.baseline_phase import MAX_WARM_UP_S
+from console.faults.cross_platform.builtin_load import BUILTIN_LOAD_KINDS, read_builtin_load
+from console.model.clients.builtin_load import LoadRequest
 from console.model.cluster import Cluster
 from console.model.experiment import Experiment
 from console.model.fault import Refusal
-from console.model.refusal_code import RefusalCode
-from console.model.session_api import RefusedError
+from console.model.injections.refusal_code import RefusalCode
+from console.model.session.session_api import RefusedError
 from console.monitor.impact.thresholds import STEADY_S
 from console.monitor.state.builtin_load import has_client, is_serving_load
+from console.session.clients.load_tool_controller import LoadToolController, LoadToolError
 from console.session.live import Session
-from console.session.load_tool_controller import LoadToolController, LoadToolError
 
 from .harness import RunHarness
 

@@ -9,9 +9,9 @@ from console.experiments.run_state import RunState
 from console.model.application import NOT_VERIFIED
 from console.model.experiment import RunMark
 from console.model.fault import Outcome, Refusal
-from console.model.refusal_code import RefusalCode
-from console.model.run_values import RunEvent
-from console.session.application_controller import NotReadyError
+from console.model.injections.refusal_code import RefusalCode
+from console.model.results.run_values import RunEvent
+from console.session.clients.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.util.safe_output import clean_structure

@@ -19,7 +19,8 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.storage import Database, audit, started_runs
+from console.storage import Database, started_runs
+from console.storage.audit_log import audit
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun

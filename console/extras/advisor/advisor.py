@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 
-from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
+from console.model.incidents.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.monitor.diagnose.llm.message import TokenUsage
 from console.monitor.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
 from console.monitor.diagnose.llm.prompt import Looker

@@ -23,7 +23,7 @@ MAX_MODULES = 3
 class Description(Struct, frozen=True):
     """A module with its docstring, or a package with its purpose."""
 
-    where: str  # such as `console/faults/guard.py`
+    where: str  # such as `console/faults/safety/guard.py`
     text: str
 
 

@@ -26,18 +26,18 @@ from console.cli.common import (
     start_session,
 )
 from console.cli.observation import wait_until_observed
-from console.cli.option_groups import ClusterArgs
-from console.cli.option_types import FREE_TEXT, UserPath
+from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.option_types import FREE_TEXT, UserPath
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
 from console.extras.advisor.live_facts import PERCENTILE_WORDS
 from console.extras.advisor.recorded import add_recording
 from console.model.component import Role
-from console.model.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
 from console.model.exit_codes import ExitCode
 from console.model.health.cluster_level import count_well
-from console.model.measures import measure_stores_p99_ms
-from console.model.session_api import AdvisorApi
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
+from console.model.results.measures import measure_stores_p99_ms
+from console.model.session.session_api import AdvisorApi
 from console.model.view import View
 from console.monitor.diagnose.llm.model_client import build_model_settings
 from console.session.options import Options

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from console.model.diagnosis import AttachedFile, SuggestedAction
-from console.model.session_api import ReportsApi, SearchApi, TicketsApi
+from console.model.incidents.diagnosis import AttachedFile, SuggestedAction
+from console.model.session.session_api import ReportsApi, SearchApi, TicketsApi
 from console.model.view import ComponentDetails, View
 from console.storage import Database
 from console.util.safe_output import clean_line

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 
 from console.model.component import Role
-from console.model.correct_diagnosis import find_answer_word, is_usually_invisible
-from console.model.diagnosis import SuggestedAction
 from console.model.fault import Fault
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.incidents.correct_diagnosis import find_answer_word, is_usually_invisible
+from console.model.incidents.diagnosis import SuggestedAction
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.sim.scenarios import Scenario, load_scenarios
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
-from console.model.diagnosis import AttachedFile
+from console.model.incidents.diagnosis import AttachedFile
 from console.monitor.observe.instance_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
 from console.util.input import caps, json_text, text_file, toml_text, yaml_text

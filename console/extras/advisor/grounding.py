@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from console.model.diagnosis import SuggestedAction
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.incidents.diagnosis import SuggestedAction
 from console.model.view import View
 from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector
 from console.util.safe_output import clean_line

@@ -13,14 +13,14 @@ from msgspec import Struct
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
-from console.model.diagnosis import SuggestedAction
 from console.model.experiment import Experiment, Status
-from console.model.listed_rows import FoundIn, ReportEntry
-from console.model.session_api import UnavailableError
-from console.model.ticket import Ticket, TicketEvent
+from console.model.incidents.diagnosis import SuggestedAction
+from console.model.incidents.ticket import Ticket, TicketEvent
+from console.model.session.listed_rows import FoundIn, ReportEntry
+from console.model.session.session_api import UnavailableError
 from console.model.view import Mode, View
 from console.storage import StorageError, drill_attempts
-from console.storage.audit import read_login
+from console.storage.audit_log.audit import read_login
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs
 from console.storage.started_runs import INTERRUPTED

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from console.model.diagnosis import Diagnosis, SuggestedAction
-from console.model.fault_catalogue import FAULTS
-from console.model.incident import Incident
-from console.model.session_api import UnavailableError
+from console.model.fault_types import FAULTS
+from console.model.incidents.diagnosis import Diagnosis, SuggestedAction
+from console.model.incidents.incident import Incident
+from console.model.session.session_api import UnavailableError
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.util.formatting import format_utc_minute
 

@@ -6,13 +6,13 @@ import re
 
 from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import Diagnosis, SuggestedAction, format_confidence
 from console.model.fault import Injection
 from console.model.health.cluster_level import Level, count_well, list_reasons
 from console.model.health.component_health import Condition, evaluate_components, evaluate_member, is_load_running
 from console.model.health.membership import list_components
-from console.model.incident import Incident
-from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_stores_p99_ms
+from console.model.incidents.diagnosis import Diagnosis, SuggestedAction, format_confidence
+from console.model.incidents.incident import Incident
+from console.model.results.measures import MEASURES_BY_NAME, find_last_interval, measure_stores_p99_ms
 from console.model.view import View
 from console.util.formatting import pluralize
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 
 from .fact import AdviceRequest, Fact
 from .fault_facts import choose_target, propose_injection

@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.diagnosis import Advice, DiagnosisStatus
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus
 from console.monitor.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.monitor.diagnose.llm.message import (
     Chunk,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.util.formatting import find_nearest, format_utc_date
 from console.util.input import caps, text_file
 from console.util.structs import replace

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 
-from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
 

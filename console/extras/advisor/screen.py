@@ -9,7 +9,7 @@ from textual import on
 from textual.app import ComposeResult
 from textual.worker import Worker
 
-from console.model.diagnosis import Advice, DiagnosisStatus
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import CommandEntered

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.fact import FactSources
-from console.model.session_api import SessionApi
+from console.model.session.session_api import SessionApi
 from console.model.view import View
 from console.monitor.diagnose.llm.prompt import Looker
-from console.session.run_reports import Reports
-from console.session.text_search import TextSearch
-from console.session.tickets import Tickets
+from console.session.history.run_reports import Reports
+from console.session.history.text_search import TextSearch
+from console.session.history.tickets import Tickets
 from console.settings import Settings, get_state_dir
 from console.storage import Database
 from console.util.structs import replace

@@ -9,9 +9,9 @@ from pathlib import Path
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
-from console.model.cluster_parts import build_faults_title, describe_parts
 from console.model.component import natural_sort_key
 from console.model.experiment import Experiment
+from console.model.servers.cluster_parts import build_faults_title, describe_parts
 from console.model.view import View
 from console.settings import NO_APPLICATION
 from console.util.data_folder import refuse_link

@@ -17,7 +17,7 @@ from console.extras.advisor.grounding import find_invented
 from console.extras.advisor.model_answer import number_facts
 from console.extras.advisor.prompts import DEFAULT_MODE, load_modes
 from console.extras.advisor.wording import parse_question
-from console.model.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
 from console.settings import Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command

@@ -17,11 +17,11 @@ from console.extras.advisor.fact import FactSources
 from console.model.experiment import Experiment, MeasuredLoad, Run, Status
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.health.component_health import list_serving_stores
-from console.model.ticket import TicketAct
+from console.model.incidents.ticket import TicketAct
 from console.model.view import View
-from console.session.run_reports import Reports
-from console.session.text_search import TextSearch
-from console.session.tickets import Tickets
+from console.session.history.run_reports import Reports
+from console.session.history.text_search import TextSearch
+from console.session.history.tickets import Tickets
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.storage import Database, runs, tickets
 from console.util.structs import replace

@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from datetime import UTC, datetime
 from typing import Any
 
-from console.model.session_events import RepositoryEvent
+from console.model.session.session_events import RepositoryEvent
 from console.util.own_process import build_own_command, build_own_environment
 
 from . import foreign_user

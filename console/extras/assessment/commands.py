@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 from msgspec import to_builtins
 
+from console.cli.commands.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 from console.cli.common import (
     CommandError,
     emit_json,
@@ -18,11 +19,10 @@ from console.cli.common import (
     run_async,
     show_progress,
 )
-from console.cli.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
-from console.cli.help_text import CommandGroup, WholeNumber
+from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
-from console.model.listed_rows import TrialOutcome
+from console.model.session.listed_rows import TrialOutcome
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import trials

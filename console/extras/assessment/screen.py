@@ -8,8 +8,8 @@ from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
 
-from console.model.listed_rows import TrialEntry, TrialOutcome
-from console.model.session_api import UnavailableError
+from console.model.session.listed_rows import TrialEntry, TrialOutcome
+from console.model.session.session_api import UnavailableError
 from console.ui.keys import Where, build_bindings
 from console.ui.screens.kinds import LoadedScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap

@@ -6,11 +6,11 @@ import asyncio
 import os
 import sys
 
-from console.model.diagnosis import SEVERITIES
-from console.model.listed_rows import TrialEntry, TrialOutcome
-from console.model.session_api import UnavailableError
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.session.listed_rows import TrialEntry, TrialOutcome
+from console.model.session.session_api import UnavailableError
 from console.monitor.diagnose.signatures import load_signatures
-from console.session.lookups import StartTask
+from console.session.history.lookups import StartTask
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from console.model.diagnosis import SEVERITIES
-from console.model.listed_rows import TrialOutcome
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.session.listed_rows import TrialOutcome
 from console.model.vocabulary import FaultType
 from console.sim.evaluate import eval_case, harness
 from console.sim.evaluate.flight import FlightResult

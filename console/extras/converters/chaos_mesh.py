@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from console.model.component import Role
-from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
+from console.model.fault_types.resource import DISK_RATE_TIMES_DELAY
 from console.model.vocabulary import FaultType
 from console.util.input.shapes import read_list
 from console.util.quantity import parse_quantity

@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from console.experiments.file_format import EXTENSION_NAME, build_action
 from console.model.component import Role
 from console.model.experiment import MAX_DURATION_S
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from console.model.fault_catalogue.process import STOP_GRACE_S
+from console.model.fault_types.process import STOP_GRACE_S
 from console.model.vocabulary import FaultType
 from console.util.structs import replace
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.tikv.names import extract_service_name
 from console.tikv.names import guess_role as find_service_role
 from console.util.structs import replace

@@ -12,6 +12,7 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
+from console.cli.commands.completion import DRILL, DRILL_OR_ALL
 from console.cli.common import (
     CommandError,
     build_not_found_failure,
@@ -22,11 +23,10 @@ from console.cli.common import (
     run_async,
     start_session,
 )
-from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
-from console.cli.help_text import CommandGroup, WholeNumber
-from console.cli.option_groups import ClusterArgs
-from console.cli.option_types import FREE_TEXT, UserPath
+from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score
@@ -41,12 +41,12 @@ from console.extras.drills.other_terminal import (
     serve_drill,
 )
 from console.model.exit_codes import ExitCode
-from console.model.session_api import SessionApi
-from console.model.session_events import Noted
+from console.model.session.session_api import SessionApi
+from console.model.session.session_events import Noted
 from console.model.view import DrillEntry
 from console.settings import get_state_dir
 from console.storage import Database, StorageError
-from console.storage.audit import read_login
+from console.storage.audit_log.audit import read_login
 from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt, delete_attempts, list_attempts
 from console.storage.fault_times import end_drill_tickets
 from console.util.formatting import format_utc_minute

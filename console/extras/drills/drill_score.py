@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.model.correct_diagnosis import is_correct_diagnosis
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.vocabulary import FaultType
 from console.storage.drill_attempts import PASSING_POINTS
 from console.util.formatting import find_nearest

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.observation import DOCKER
-from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, Transport, TrialsApi
+from console.model.session.session_api import AdvisorApi, Demo, Live, LookupsApi, Transport, TrialsApi
 from console.model.view import View
 from console.session.game_master import remove_opinion
-from console.session.lookups import AuditReader, Lookups
-from console.session.text_search import TextSearch
-from console.session.tickets import Tickets
+from console.session.history.lookups import AuditReader, Lookups
+from console.session.history.text_search import TextSearch
+from console.session.history.tickets import Tickets
 from console.util.structs import replace
 
 if TYPE_CHECKING:

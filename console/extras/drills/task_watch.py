@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from console.model.fault import Injection
 from console.model.health.cluster_level import is_console_delayed, is_load_stalled
 from console.model.health.component_health import list_failing
-from console.model.measures import MEASURES_BY_NAME
+from console.model.results.measures import MEASURES_BY_NAME
 from console.model.view import View
 
 from .drill import DrillTask

@@ -11,7 +11,8 @@ import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from console.storage import Database, audit
+from console.storage import Database
+from console.storage.audit_log import audit
 from console.util.safe_output import clean_line
 
 SUMS_FILE = "SHA256SUMS"

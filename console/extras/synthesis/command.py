@@ -10,9 +10,9 @@ import click
 from msgspec import Struct
 
 from console.cli.common import CommandError, emit_json, query_database, run_async
-from console.cli.help_text import CommandGroup
-from console.cli.option_groups import Callback, add_options, group_options
-from console.cli.option_types import FREE_TEXT, UserPath
+from console.cli.options.option_groups import Callback, add_options, group_options
+from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.output.help_text import CommandGroup
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
 from console.extras.synthesis.claim import Claim, Contradiction
 from console.extras.synthesis.decision_graph import NotDrawnError

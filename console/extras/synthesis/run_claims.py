@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.model.experiment import Status
-from console.model.incident import DetectionSource
-from console.model.run_facts import RunFacts
+from console.model.incidents.incident import DetectionSource
+from console.model.results.run_facts import RunFacts
 from console.storage.runs import StoredRun
 from console.util.formatting import compact_units
 

@@ -18,7 +18,7 @@ import msgspec
 from msgspec import Struct, to_builtins
 
 from console.storage import Database
-from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
+from console.storage.audit_log.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.formatting import format_table_head, format_utc_date

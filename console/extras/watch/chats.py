@@ -14,14 +14,14 @@ from pathlib import Path
 
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_trade_offs
-from console.model.diagnosis import Advice
+from console.model.incidents.diagnosis import Advice
 from console.model.view import View
 from console.session.live import Session
 from console.session.offline_check import check_labs
 from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
 from console.storage import StorageError
-from console.storage.audit import AuditTrail
+from console.storage.audit_log.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_time
 from console.util.input.secret_reference import resolve_secret

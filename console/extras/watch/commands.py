@@ -20,9 +20,9 @@ from console.cli.common import (
     run_async,
     start_session,
 )
-from console.cli.help_text import CommandGroup, WholeNumber
-from console.cli.option_groups import ClusterArgs
-from console.cli.result_output import find_route
+from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.result_output import find_route
 from console.extras.watch.chat import discord
 from console.extras.watch.chat.discord import build_registration
 from console.extras.watch.chat.slash_commands import build_commands

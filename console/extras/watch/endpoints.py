@@ -17,8 +17,9 @@ from pathlib import Path
 from aiohttp import web
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 
-from console.storage import StorageError, audit
-from console.storage.audit_rows import FORGED_ACTION
+from console.storage import StorageError
+from console.storage.audit_log import audit
+from console.storage.audit_log.audit_rows import FORGED_ACTION
 from console.storage.database import open_database
 from console.util.http.signed_request import ForbiddenError, Reply
 from console.util.input import caps

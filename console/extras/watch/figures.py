@@ -10,10 +10,10 @@ from msgspec import Struct, field
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from console.model.component import SERVER_ROLES
-from console.model.diagnosis import SEVERITIES
 from console.model.health.cluster_level import Level
 from console.model.health.component_health import evaluate_components
-from console.model.session_events import (
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.session.session_events import (
     DiagnosisDone,
     FaultRemoved,
     IncidentChange,

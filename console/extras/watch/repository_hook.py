@@ -11,9 +11,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
+from console.model.session.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.settings import GitHubSettings
-from console.storage import StorageError, audit, watch_news
+from console.storage import StorageError, watch_news
+from console.storage.audit_log import audit
 from console.storage.database import open_database
 from console.util.http.web_api import ApiError
 from console.util.input.secret_reference import MissingSecretError, resolve_secret

@@ -16,7 +16,7 @@ from msgspec import Struct
 from console.model.exit_codes import ExitCode
 from console.settings import ScheduleSettings
 from console.storage import Database, StorageError
-from console.storage.audit_rows import JobResult, add_job_result, find_last_result
+from console.storage.audit_log.audit_rows import JobResult, add_job_result, find_last_result
 from console.storage.leases import acquire_lease, release_lease
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.safe_output import clean_line

@@ -18,10 +18,10 @@ from console.faults.kind import (
     find_lost_effect,
 )
 from console.faults.lab import Lab
-from console.faults.prior_state import require_lower_limit
+from console.faults.safety.prior_state import require_lower_limit
 from console.model.component import Role
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultType
 from console.monitor.observe.instance_facts import InstanceFacts

@@ -21,7 +21,7 @@ from console.faults.kind import (
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from console.model.fault import Availability
-from console.model.lab_sizing import MemoryBudget
+from console.model.labs.lab_sizing import MemoryBudget
 from console.model.scratch import ScratchSpec
 from console.monitor.observe.instance_facts import InstanceFacts
 

@@ -10,7 +10,7 @@ from shlex import quote
 from typing import Any, ClassVar
 
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
+from console.model.clients.ycsb_keys import find_split_keys
 from console.model.scratch import ScratchSpec
-from console.model.ycsb_keys import find_split_keys
 from console.tikv.address import split_address
 from console.tikv.key_encoding import encode_key
 from console.tikv.leader_move import build_leader_step, read_store_labels

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
+from console.model.labs.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec
 from console.monitor.observe.supervised_source import run_concurrently

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from console.model.cluster import Cluster, Store, is_instance_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.vocabulary import Trait
 
 from .component_health import (

@@ -21,7 +21,7 @@ from console.model.component import SERVER_ROLES, VOTING_ROLES, Role
 from console.model.crash import EndReason
 from console.model.labeled_enum import LabeledEnum
 from console.model.observation import Reach
-from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_sign
+from console.model.servers.store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 from .health_problems import is_joining, is_leaving, is_tombstone
 from .membership import list_components

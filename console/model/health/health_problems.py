@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from console.model.cluster import Cluster, Instance, PdStore
 from console.model.component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
-from console.model.sql_evidence import describe_login_problem
-from console.model.store_return import SERVING_STATES
+from console.model.servers.store_return import SERVING_STATES
+from console.model.sql.sql_evidence import describe_login_problem
 from console.util.quantity import format_size, parse_size
 
 # TiKV reserves 5% of the disk or 5 GiB, whichever is larger, and rejects writes below that (docs/facts/tikv.md 3.4). A

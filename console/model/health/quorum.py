@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
-from console.model.placement import PlacedStore, Placement, RegionPeers, VoterLayout
+from console.model.servers.placement import PlacedStore, Placement, RegionPeers, VoterLayout
 from console.util.structs import replace
 
 from .component_health import Condition, evaluate_component, may_be_firewalled

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence, Set
 from itertools import chain
 
-from console.model.placement import PlacedStore, VoterLayout, VoterRule
+from console.model.servers.placement import PlacedStore, VoterLayout, VoterRule
 
 # A position for one voter: its label values from widest to narrowest, and whether it is on a lost store.
 _Slot = tuple[tuple[str, ...], bool]

@@ -23,8 +23,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from console.model.component import Role
-from console.model.domains import Domain, find_failed_domain
-from console.model.incident import Finding, Incident
+from console.model.incidents.incident import Finding, Incident
+from console.model.servers.domains import Domain, find_failed_domain
 from console.model.vocabulary import Symptom, Trait
 from console.util.structs import replace
 

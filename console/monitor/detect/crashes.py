@@ -9,8 +9,8 @@ from typing import NamedTuple
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_SIGNALS, Crash, CrashLog, EndReason
 from console.model.fault import Injection
-from console.model.fault_catalogue import FAULTS
-from console.model.incident import Finding, Incident
+from console.model.fault_types import FAULTS
+from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.tikv.server_ends import list_unlogged_exits
 

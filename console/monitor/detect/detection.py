@@ -13,8 +13,7 @@ from typing import Any
 
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_LOG_KIND
-from console.model.incident import Finding, Incident
-from console.model.locations import list_domains
+from console.model.incidents.incident import Finding, Incident
 from console.model.observation import (
     CONSOLE,
     FORGOTTEN_KIND,
@@ -26,6 +25,7 @@ from console.model.observation import (
     UrgencyFilter,
     is_urgent,
 )
+from console.model.servers.locations import list_domains
 from console.monitor.state import fold
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.names import find_role

@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from console.model.component import Role
-from console.model.domains import Domain
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.servers.domains import Domain
 from console.model.vocabulary import Trait
 from console.tikv.names import guess_role
 from console.util.structs import replace

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import IntEnum, auto
 
-from console.model.domains import find_failed_domain
-from console.model.incident import PRESENT_AT_START_S
+from console.model.incidents.incident import PRESENT_AT_START_S
+from console.model.servers.domains import find_failed_domain
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode

@@ -7,7 +7,6 @@ from enum import Enum
 from functools import cached_property
 
 from console.model.cluster import Cluster, Probe
-from console.model.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.health.reachability import (
@@ -17,8 +16,9 @@ from console.model.health.reachability import (
     evaluate_reachability,
     find_last_response,
 )
-from console.model.incident import Finding
+from console.model.incidents.incident import Finding
 from console.model.observation import Reach
+from console.model.sql.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.vocabulary import Symptom, Trait
 from console.monitor.state.pd import OLD_HEARTBEATS_S, has_current_leader_response
 

@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from statistics import fmean, median
 
-from console.model.database_time import MAX_NORMAL_EXTRA, measure_background_time, measure_extra_time
-from console.model.sql_evidence import SqlMetric, SqlRates
+from console.model.sql.database_time import MAX_NORMAL_EXTRA, measure_background_time, measure_extra_time
+from console.model.sql.sql_evidence import SqlMetric, SqlRates
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS
 from console.util.structs import replace
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.model.database_time import (
+from console.model.sql.database_time import (
     list_statement_types,
     measure_background_time,
     measure_extra_time,
@@ -18,8 +18,8 @@ from console.model.database_time import (
     measure_slow_time,
     measure_timely_share,
 )
-from console.model.sql_causes import ErrorGroup
-from console.model.sql_evidence import SqlMetric, SqlProbeRound, SqlRates
+from console.model.sql.sql_causes import ErrorGroup
+from console.model.sql.sql_evidence import SqlMetric, SqlProbeRound, SqlRates
 from console.monitor.impact.thresholds import (
     DEGRADED_SHARE,
     ERROR_RATE_RATIO,

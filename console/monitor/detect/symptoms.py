@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from msgspec import Struct
 
 from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, EndReason
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.incident import DetectionSource, Finding
 from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 

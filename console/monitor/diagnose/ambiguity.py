@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
+from console.model.incidents.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.vocabulary import FaultType
 from console.util.structs import replace
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.election_advice import format_range
-from console.model.election_settings import (
+from console.model.health.cluster_level import find_lost_majority
+from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.incidents.incident import Incident
+from console.model.servers.election_advice import format_range
+from console.model.servers.election_settings import (
     MEASUREMENT_ERROR_S,
     PdSettings,
     RaftSettings,
     read_pd_settings,
     read_raft_settings,
 )
-from console.model.health.cluster_level import find_lost_majority
-from console.model.impact_periods import ImpactPeriod, ImpactType
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.tikv.names import find_role
 from console.util.formatting import format_duration

@@ -11,7 +11,7 @@ from console.model.cluster import Cluster, Store, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import MAX_EVENT_DELAY_S, evaluate_component, is_waiting_for_scrape
-from console.model.incident import Finding, Incident
+from console.model.incidents.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom, Trait, list_symptoms
 from console.monitor.detect.cause import SHORT_S, STARTING_SYMPTOMS

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
-from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
 from console.model.impact_periods import ImpactType
-from console.model.impact_summary import NO_MEASUREMENT, ImpactSummary
-from console.model.incident import Finding, Incident
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
+from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.monitor.impact.impact_text import list_impact_sentences

@@ -6,15 +6,15 @@ import math
 
 from msgspec import Struct
 
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, Role
-from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.health.cluster_level import find_lost_majority
 from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactType
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Trait
 from console.monitor.detect import Detection

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
-from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import find_lost_majority
 from console.model.health.component_health import Condition, evaluate_components
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.fusion_rules import AFTERMATH_S
 from console.monitor.detect.symptoms import MOMENT_S

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping
 
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import find_lost_majority
 from console.model.health.component_health import evaluate_store, is_down
 from console.model.health.reachability import Reachability
 from console.model.health.region_health import count_leaders
-from console.model.incident import Finding, Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.symptoms import MOMENT_S
 from console.tikv.names import find_role

@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
-from console.model.diagnosis import Hypothesis
 from console.model.health.component_health import evaluate_component
 from console.model.health.membership import list_components
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.detectors.instances import RESTART_S
 from console.monitor.detect.symptoms import SYMPTOMS, EvidenceStrength

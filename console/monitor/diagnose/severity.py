@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
-from console.model.diagnosis import Hypothesis
-from console.model.fault_catalogue import LOAD_FAULTS
+from console.model.fault_types import LOAD_FAULTS
 from console.model.health.cluster_level import is_host_busy
 from console.model.impact_periods import Source
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength
 

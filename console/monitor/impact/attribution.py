@@ -10,9 +10,9 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact, Measurement
+from console.model.clients.client_impact import ClientImpact, Measurement
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
-from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
 
 from .recovery import find_recovery, list_client_samples

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from console.model.application import Period
 from console.model.cluster import TrafficSample
-from console.model.error_codes import ErrorCodes, count_errors
 from console.model.impact_periods import ImpactType, Source
+from console.model.sql.error_codes import ErrorCodes, count_errors
 
 from .thresholds import (
     BASELINE_S,

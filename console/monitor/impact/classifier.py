@@ -8,8 +8,8 @@ from itertools import dropwhile, pairwise, takewhile
 from statistics import median
 
 from console.model.application import Period
-from console.model.error_codes import count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, subtract_periods
+from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace
 
 from .baseline import RatedSample

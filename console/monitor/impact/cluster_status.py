@@ -11,12 +11,12 @@ from enum import IntEnum, auto
 from msgspec import Struct
 
 from console.model.application import ApplicationState
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import Verdict
-from console.model.diagnosis import SEVERITIES, Diagnosis
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.health.cluster_level import (
     Level,
     explain_unknown_state,
@@ -40,8 +40,8 @@ from console.model.health.component_status import (
 from console.model.health.region_health import RegionHealth, evaluate_regions
 from console.model.health.state_value import StateValue
 from console.model.impact_periods import ImpactType, Source
-from console.model.incident import Incident
-from console.model.traffic_source import has_tidb
+from console.model.incidents.diagnosis import SEVERITIES, Diagnosis
+from console.model.incidents.incident import Incident
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.util.formatting import format_duration

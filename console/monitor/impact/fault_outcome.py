@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.vocabulary import FaultType, Trait
 
 from .impact_text import summarize_impact

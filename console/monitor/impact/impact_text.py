@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from console.model.error_codes import describe_error_codes
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.impact_summary import ImpactSummary
+from console.model.sql.error_codes import describe_error_codes
 from console.util.formatting import format_duration, pluralize
 
 from .thresholds import DEGRADED_SHARE, MIN_MISSED_S

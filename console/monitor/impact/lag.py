@@ -12,10 +12,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 
 from console.model.application import ApplicationPhase, ApplicationState, Period, SqlRound
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster
-from console.model.election_settings import RaftSettings, read_raft_settings
 from console.model.impact_periods import ImpactType, Source, clip_periods, merge_periods
+from console.model.servers.election_settings import RaftSettings, read_raft_settings
 from console.util.formatting import format_duration
 
 from .lock_waits import list_lock_outages

@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Sequence
 
-from console.model import traffic_source
 from console.model.application import Period
-from console.model.client_impact import ClientImpact, Measurement, TrafficHistory
+from console.model.clients import traffic_source
+from console.model.clients.client_impact import ClientImpact, Measurement, TrafficHistory
+from console.model.clients.probe_errors import ProbeCounts
 from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods, subtract_periods
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.load_tool import ToolDowntime
-from console.model.probe_errors import ProbeCounts
 from console.model.vocabulary import Trait
 from console.util.structs import replace
 

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable, Sequence
 
 from console.model.application import Period
-from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactPeriod, clip_periods, merge_periods
+from console.model.sql.error_codes import sum_error_codes
 from console.util.structs import replace
 
 from .classifier import sum_samples

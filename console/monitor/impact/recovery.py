@@ -17,10 +17,10 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
-from console.model.error_codes import ErrorCodes, count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
+from console.model.sql.error_codes import ErrorCodes, count_errors, sum_error_codes
 
 from .thresholds import (
     FAILOVER_S,

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from statistics import fmean, median
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
-from console.model.error_codes import count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, Source, clip_periods
+from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace
 
 from .thresholds import MAX_BRIDGED_S

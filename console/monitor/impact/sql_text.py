@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.cluster import Cluster
-from console.model.database_time import Wait, list_waits, measure_latency, measure_rise_by_type
-from console.model.error_codes import describe_code
-from console.model.sql_evidence import RunningStatements, SqlMetric, SqlRates
+from console.model.sql.database_time import Wait, list_waits, measure_latency, measure_rise_by_type
+from console.model.sql.error_codes import describe_code
+from console.model.sql.sql_evidence import RunningStatements, SqlMetric, SqlRates
 from console.util.formatting import join_words, pluralize
 
 WAIT_WINDOW_S = 8.0  # A wait is counted when it ends, and a backoff can last several seconds.

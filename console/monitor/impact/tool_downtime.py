@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from operator import attrgetter
 
 from console.model.cluster import TrafficSample
-from console.model.error_codes import count_errors
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.model.load_tool import ToolDowntime
+from console.model.sql.error_codes import count_errors
 from console.util.structs import replace
 
 from .thresholds import MIN_MISSED_S

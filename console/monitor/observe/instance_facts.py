@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from console.model.component import Role
 from console.model.crash import EndReason
-from console.model.domains import LabelPairs
+from console.model.servers.domains import LabelPairs
 from console.tikv.address import join_address
 
 ALLOW_LABEL = "chaos-console.allow"  # "true" allows fault injection

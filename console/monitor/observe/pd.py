@@ -12,8 +12,8 @@ from typing import Any
 from msgspec import Struct
 
 from console.model.cluster import SQL_SERVERS_KIND
-from console.model.election_settings import PD_ELECTION_PART
 from console.model.observation import Observation
+from console.model.servers.election_settings import PD_ELECTION_PART
 from console.tikv.address import LOCAL_HEADERS, PD_API, PD_PING
 from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, PdClient, PdResponse
 from console.tikv.pd_responses import (

@@ -7,8 +7,8 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
-from console.model.error_codes import OTHER_CODE
-from console.model.sql_evidence import FAST_NETWORK_LIMIT, LATENCY_LIMITS, SqlMetric
+from console.model.sql.error_codes import OTHER_CODE
+from console.model.sql.sql_evidence import FAST_NETWORK_LIMIT, LATENCY_LIMITS, SqlMetric
 from console.util.finite_number import is_in_counter_range, parse_int
 
 MAX_VALUES = 1000  # Each error code and resource group adds one, and each store five.

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
-from console.model.election_settings import RAFT_FIGURES
 from console.model.observation import NOT_FORWARDED_STATUSES, Observation
-from console.model.sql_evidence import MAX_SQL_PERIOD_S, SqlMetric
+from console.model.servers.election_settings import RAFT_FIGURES
+from console.model.sql.sql_evidence import MAX_SQL_PERIOD_S, SqlMetric
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
 from console.util.finite_number import is_in_counter_range

@@ -18,7 +18,7 @@ from console.model.application import (
 )
 from console.model.cluster import Cluster, SummaryCounters, TrafficSample, Workload
 from console.model.observation import Observation
-from console.model.sql_evidence import SqlMetric, scale_max_age
+from console.model.sql.sql_evidence import SqlMetric, scale_max_age
 from console.monitor.impact.thresholds import (
     MAX_APP_SILENCE_S,
     MAX_INTERVALS,

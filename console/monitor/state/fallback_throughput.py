@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from statistics import fmean
 
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import (
     MAX_UNREAD_LINES,
     Cluster,
@@ -25,9 +26,8 @@ from console.model.cluster import (
 )
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState, CheckTick
-from console.model.error_codes import read_error_codes
 from console.model.health.component_health import evaluate_components, is_load_running
-from console.model.traffic_source import has_tidb
+from console.model.sql.error_codes import read_error_codes
 from console.monitor.impact.floor import shows_failing_clients
 from console.monitor.impact.sources import is_steady_traffic
 from console.monitor.impact.thresholds import MAX_INTERVALS

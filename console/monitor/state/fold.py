@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, VERIFY_KIND
+from console.model.clients.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
@@ -38,8 +39,7 @@ from console.model.observation import (
     Reach,
 )
 from console.model.platform import PLATFORM_BY_SOURCE
-from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
-from console.model.sql_evidence import INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
+from console.model.sql.sql_evidence import INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
 from console.monitor.impact.floor import update_outages
 from console.tikv.names import find_role
 from console.util.finite_number import read_finite

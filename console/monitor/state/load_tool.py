@@ -8,9 +8,9 @@ from __future__ import annotations
 import msgspec
 
 from console.model.cluster import Cluster, SummaryCounters, Workload
-from console.model.error_codes import ErrorCodes, sum_error_codes
 from console.model.load_tool import LoadToolState, ToolDowntime, ToolPhase, ToolReport
 from console.model.observation import Observation
+from console.model.sql.error_codes import ErrorCodes, sum_error_codes
 from console.util.structs import replace
 
 from .workload import ThroughputSource, switch_source

@@ -9,9 +9,9 @@ from typing import Any
 
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
-from console.model.domains import select_site_labels
 from console.model.health.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import Observation, Reach
+from console.model.servers.domains import select_site_labels
 from console.tikv.address import AddressBook, name_by_address, replace_shared_names
 from console.tikv.pd_responses import find_superseded
 from console.util.finite_number import parse_int

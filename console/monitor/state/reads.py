@@ -6,11 +6,11 @@ import math
 
 import msgspec
 
+from console.model.clients.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
 from console.model.cluster import Cluster, Contact
-from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.health.cluster_level import is_cluster_unreachable
 from console.model.observation import Observation
-from console.model.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
+from console.model.servers.election_settings import find_slowest, read_raft_settings
 from console.monitor.impact.thresholds import MAX_INTERVALS
 from console.util.structs import replace
 

@@ -6,7 +6,7 @@ import msgspec
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.observation import Observation
-from console.model.sql_evidence import (
+from console.model.sql.sql_evidence import (
     MAX_PROBLEM_LENGTH,
     MIN_SUSTAINED_SAMPLES,
     SqlEvidence,

@@ -13,9 +13,9 @@ from itertools import pairwise
 
 from console.model.cluster import Cluster, SqlHistory, SqlSessions, SqlSpan, SqlTraffic, StoreMetrics, TrafficSample
 from console.model.component import Role
-from console.model.error_codes import read_error_codes
 from console.model.health.component_health import Condition, evaluate_component, is_down
-from console.model.sql_evidence import SqlMetric
+from console.model.sql.error_codes import read_error_codes
+from console.model.sql.sql_evidence import SqlMetric
 from console.util.finite_number import is_in_counter_range
 from console.util.structs import replace
 

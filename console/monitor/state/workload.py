@@ -19,9 +19,9 @@ from statistics import median
 
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, OutageState, TrafficSample, Workload
 from console.model.component import Role
-from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
 from console.model.load_tool import ToolPhase
 from console.model.observation import YCSB, Observation
+from console.model.sql.error_codes import ErrorCodes, read_error_codes, sum_error_codes
 from console.model.vocabulary import ClientErrorKind
 from console.monitor.impact.reference_rates import measure_baseline_before
 from console.monitor.impact.thresholds import MAX_INTERVALS, MIN_BASELINE_INTERVALS

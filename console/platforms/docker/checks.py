@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from console.faults.platform import DoctorCheck
-from console.model.lab_sizing import estimate_lab_memory
+from console.model.labs.lab_sizing import estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import DEFAULT_STORES
 from console.settings import Settings

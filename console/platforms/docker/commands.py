@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import click
 
 from console.cli.common import CommandError, Seconds, T, run_async
-from console.cli.scratch import (
+from console.cli.options.scratch import (
     LabArgs,
     build_progress_printer,
     lab_options,

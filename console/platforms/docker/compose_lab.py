@@ -9,18 +9,18 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from console.cli.common import CommandError, build_options, close_session, start_session
-from console.cli.option_groups import ClusterArgs
+from console.cli.options.option_groups import ClusterArgs
 from console.faults.lab import read_loop_time
+from console.faults.safety.write_consent import Writer, request_consent
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout
 from console.faults.scratch.start_failure import describe_start_failure
-from console.faults.write_consent import Writer, request_consent
+from console.model.clients.ycsb_keys import find_split_keys
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
-from console.model.lab_readiness import LabStage, LabWait, find_wait
-from console.model.lab_sizing import estimate_lab_memory, format_megabytes
+from console.model.labs.lab_readiness import LabStage, LabWait, find_wait
+from console.model.labs.lab_sizing import estimate_lab_memory, format_megabytes
 from console.model.platform import PlatformError
-from console.model.ycsb_keys import find_split_keys
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.session.live import Session
 from console.settings import get_state_dir

@@ -15,8 +15,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from console.faults import helper_owner
 from console.faults.network_watch import NetworkWatch
+from console.faults.other_users import helper_owner
 from console.model.component import Role
 from console.model.observation import DOCKER, NOTES_KIND, Observation
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts

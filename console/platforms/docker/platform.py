@@ -7,12 +7,12 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
+from console.faults.cross_platform.process import build_process_kinds
 from console.faults.kind import FaultKind
 from console.faults.network_watch import NetworkWatch
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
-from console.faults.process import build_process_kinds
 from console.faults.route_check import check_routes
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.version_check import check_versions

@@ -10,7 +10,7 @@ from typing import Any
 
 from console.faults.scratch.start_failure import ServerExit
 from console.model.component import Role
-from console.model.lab_sizing import STORE_LIMIT_BYTES, TIDB_LIMIT_BYTES, MemoryBudget
+from console.model.labs.lab_sizing import STORE_LIMIT_BYTES, TIDB_LIMIT_BYTES, MemoryBudget
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.input.shapes import read_list

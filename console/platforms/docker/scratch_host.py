@@ -14,10 +14,10 @@ from console.faults.lab import Lab
 from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import ServerExit
-from console.model.domains import select_site_labels
-from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
+from console.model.labs.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
+from console.model.servers.domains import select_site_labels
 from console.monitor.observe.instance_facts import (
     ALLOW_LABEL,
     ENVIRONMENT_LABEL,

@@ -11,7 +11,7 @@ from console.faults.cluster_choice import list_clusters
 from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
-from console.model.store_return import SERVING_STATES
+from console.model.servers.store_return import SERVING_STATES
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.monitor.observe.instance_source import SourceSink
 from console.settings import Settings

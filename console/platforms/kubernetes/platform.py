@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.cluster_choice import build_choice_error, list_clusters
+from console.faults.cross_platform.builtin_load import NEEDS_BUILTIN_LOAD
 from console.faults.kind import NOT_IN_SCRATCH, FaultKind, InjectionSpec
 from console.faults.lab import Lab
 from console.faults.network_watch import NetworkWatch
@@ -16,7 +16,7 @@ from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts

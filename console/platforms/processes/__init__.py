@@ -17,13 +17,13 @@ def _is_local_supported() -> bool:
 
 
 def _describe_nearby() -> str:
-    from .discovery import describe_running
+    from .local.discovery import describe_running
 
     return describe_running() if _is_local_supported() else ""
 
 
 def _find_nearby() -> str:
-    from .discovery import find_servers
+    from .local.discovery import find_servers
 
     return LOCAL_SCHEME if _is_local_supported() and find_servers() else ""
 

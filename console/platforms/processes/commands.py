@@ -19,14 +19,14 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import SettingsError, load_settings
-from console.storage import audit
+from console.storage.audit_log import audit
 from console.tikv.tls import TlsError
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
 
 from .lab import ProcessLab
 from .platform import ProcessPlatform
-from .scratch_lab import ScratchLab
+from .scratch.scratch_lab import ScratchLab
 
 
 @click.command()

@@ -17,9 +17,9 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, Self
 
+from console.faults.cross_platform.process import RestartPlan, SignalPlan, SignalUndo
 from console.faults.kind import InjectionSpec
 from console.faults.lab import Lab, ProcessControl
-from console.faults.process import RestartPlan, SignalPlan, SignalUndo
 from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
@@ -33,8 +33,8 @@ from console.util.input.shapes import read_mapping
 from console.util.input.text_file import read_file
 from console.util.structs import replace
 
-from .control_groups import NO_LIMIT
-from .discovery import LOOPBACK_HOST, ServerSpec
+from .faults.control_groups import NO_LIMIT
+from .local.discovery import LOOPBACK_HOST, ServerSpec
 from .log_files import FileTail, LogFiles, read_local_tail, read_remote_tail
 from .shell import Shell
 from .users import User, open_as

@@ -32,7 +32,7 @@ from console.util.finite_number import parse_int
 from console.util.input import caps
 from console.util.safe_output import clean_line
 
-from .discovery import ServerSpec
+from .local.discovery import ServerSpec
 from .shell import Shell
 from .users import User, open_as
 

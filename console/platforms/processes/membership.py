@@ -17,7 +17,7 @@ from console.tikv.tls import SPEAKS_TLS
 from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 
-from .discovery import ServerSpec, complete_address
+from .local.discovery import ServerSpec, complete_address
 
 ID_TIMEOUT_S = 10.0  # a playground reports "started" a few seconds before PD has a leader
 ID_RETRY_S = 0.5

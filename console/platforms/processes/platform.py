@@ -6,39 +6,39 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from console.faults import process
-from console.faults.builtin_load import NEEDS_BUILTIN_LOAD
+from console.faults.cross_platform import process
+from console.faults.cross_platform.builtin_load import NEEDS_BUILTIN_LOAD
+from console.faults.cross_platform.process import SignalPlan, SignalUndo
 from console.faults.kind import FaultKind, InjectionSpec, add_host_name
 from console.faults.lab import Lab, build_tls
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Platform
-from console.faults.process import SignalPlan, SignalUndo
 from console.faults.route_check import check_routes
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
 from console.faults.version_check import check_versions
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
-from .host_fault import HOST_NEEDS, HostFault, check_need, check_needs, require_same_process
+from .faults.host_fault import HOST_NEEDS, HostFault, check_need, check_needs, require_same_process
+from .faults.limits import LIMIT_KINDS
+from .faults.network import NETWORK_KINDS, find_match_obstacle
+from .faults.scale_out import ProcessScaleOut
+from .faults.syncs import SYNC_KINDS
 from .lab import ProcessLab
-from .limits import LIMIT_KINDS
-from .local import LocalLab
-from .local_choice import find_local_lab
-from .network import NETWORK_KINDS, find_match_obstacle
-from .scale_out import ProcessScaleOut
-from .scratch_host import ProcessScratchHost
-from .scratch_lab import ScratchLab
+from .local.lab import LocalLab
+from .local.local_choice import find_local_lab
+from .scratch.scratch_host import ProcessScratchHost
+from .scratch.scratch_lab import ScratchLab
 from .shell import Shell
-from .syncs import SYNC_KINDS
-from .tiup import TiupLab
-from .topology import find_cluster_folder
+from .tiup.lab import TiupLab
+from .tiup.topology import find_cluster_folder
 
 LAST_GRACE_S = 5
 

@@ -12,7 +12,7 @@ import psutil
 from console.tikv.address import is_ip_address, join_address, split_address
 from console.util.structs import replace
 
-from .discovery import ANY_HOSTS, LocalServer, ProcessId, ServerSpec, complete_address
+from .local.discovery import ANY_HOSTS, LocalServer, ProcessId, ServerSpec, complete_address
 
 CONNECT_DEADLINE_S = 1.0
 

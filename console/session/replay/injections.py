@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from console.model.fault import DOMAIN, FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.observation import Observation
 from console.monitor.observe.record_truth import RecordedInjection, list_injections
 from console.session.game_master import hide_injection

@@ -7,8 +7,8 @@ from statistics import median
 from typing import Any
 
 from console.model.cluster import Workload
-from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
-from console.model.incident import DetectionSource
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.incidents.incident import DetectionSource
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident

@@ -13,27 +13,27 @@ from typing import cast
 from msgspec import Struct
 
 from console.extras import load_extra
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Revert
-from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
+from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.injections.fault_record import FaultRecord
 from console.model.observation import LAB, YCSB, Observation
-from console.model.session_api import AdvisorApi
-from console.model.session_events import FaultRemoved, RevertBegun
+from console.model.session.session_api import AdvisorApi
+from console.model.session.session_events import FaultRemoved, RevertBegun
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
 from console.monitor.detect.detection import MAX_DETECTOR_WAIT_S
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.monitor.observe.record import FlightRecord
-from console.session.records.rendering import apply_records, list_marks
-from console.session.records.tracker import FaultTracker
+from console.session.fault_records.rendering import apply_records, list_marks
+from console.session.fault_records.tracker import FaultTracker
 from console.session.timeline import Timeline
 from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
 
-from ..lookups import Lookups
+from ..history.lookups import Lookups
 from .injections import read_histories
 
 FRAME_PERIOD_S = 0.25

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from console.faults.scratch.evidence import list_size_options
 from console.model.application import SimulatedKind
-from console.model.election_settings import RaftSettings
 from console.model.scratch import ScratchSpec
+from console.model.servers.election_settings import RaftSettings
 from console.session.options import SIMULATED_SQL_ZONES, SIMULATED_STORES, Options
 from console.session.resources import SessionResources
 from console.settings import Settings, SqlSettings, remove_cluster_settings

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
 from typing import Generic, TypeVar
 
-from console.model.builtin_load import BuiltinLoadState
+from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CLIENTS, CheckState
 from console.session.resources import SessionResources
 from console.util.structs import replace

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from console.model.builtin_load import BuiltinLoadState
+from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.regions import RegionSource

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from console.faults.server_endpoint import open_member_endpoint
-from console.model.builtin_load import BuiltinLoadState
+from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
 from console.model.platform import PlatformError
 from console.sim.physics.network.fabric import draw_wire_delay

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 from msgspec import Struct
 
 from console.model.cluster import Cluster
-from console.model.fault_catalogue import DIAGNOSIS_WORDS
+from console.model.fault_types import DIAGNOSIS_WORDS
 from console.model.observation import HttpResponse, Observation, Reach
 from console.model.vocabulary import FaultType
 

@@ -19,7 +19,7 @@ from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.vocabulary import FaultType
 from console.monitor.observe.record_truth import RecordedInjection
 from console.util.input import caps, text_file, toml_text

@@ -13,8 +13,8 @@ from statistics import median
 
 from msgspec import Struct, field
 
-from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
-from console.model.incident import DetectionSource
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.incidents.incident import DetectionSource
 
 from .calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 from .eval_case import EvalCase

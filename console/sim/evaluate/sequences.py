@@ -18,8 +18,8 @@ from statistics import fmean, median
 from msgspec import Struct
 
 from console.model.cluster import TrafficSample
-from console.model.correct_diagnosis import is_correct_diagnosis
-from console.model.fault_catalogue import LOAD_FAULTS
+from console.model.fault_types import LOAD_FAULTS
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline

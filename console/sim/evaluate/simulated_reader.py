@@ -7,9 +7,15 @@ from typing import Any
 
 import msgspec
 
-from console.model.reads import READER, ROUND_KIND
-from console.monitor.observe.read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
-from console.monitor.observe.timestamp_rounds import TimestampAnswer, TimestampRounds
+from console.model.clients.reads import READER, ROUND_KIND
+from console.monitor.observe.read_probes.read_rounds import (
+    ROUND_S,
+    SAMPLE_PERIOD_S,
+    ReadRequest,
+    ReadRounds,
+    choose_sample,
+)
+from console.monitor.observe.read_probes.timestamp_rounds import TimestampAnswer, TimestampRounds
 from console.sim.physics.store.raw_data import RawRequest
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
@@ -28,7 +34,7 @@ class _ReadingClient(VirtualClient):
 
 
 class SimReader:
-    """Emits the same observations as `monitor/observe/reading_client.py`.
+    """Emits the same observations as `monitor/observe/read_probes/reading_client.py`.
 
     Region boundaries and peers are always current, but the known leaders can be stale.
     """

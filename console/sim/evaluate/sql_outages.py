@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import aiomysql
 
-from console.model.sql_causes import Layer, SqlCause
+from console.model.sql.sql_causes import Layer, SqlCause
 from console.sim.physics.sql.layer import BALANCER_HOST
 from console.sim.physics.sql.tables import APP_TABLE
 from console.sim.physics.world import World

@@ -6,8 +6,8 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 
-from console.model.election_settings import RaftSettings
-from console.model.ycsb_keys import find_split_keys
+from console.model.clients.ycsb_keys import find_split_keys
+from console.model.servers.election_settings import RaftSettings
 from console.sim.physics.engine.calls import SIGKILL_EXIT_CODE
 from console.sim.physics.engine.containers import (
     ContainerLimits,

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.incident import DetectionSource
+from console.model.incidents.incident import DetectionSource
 from console.model.vocabulary import FaultType
 from console.util.input import caps, text_file, toml_text
 

@@ -14,11 +14,11 @@ from console.model.application import (
     ProbeErrorKind,
     SimulatedKind,
 )
-from console.model.checklist import Checklist, ChecklistRow, ScenarioChart, format_figure
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary, merge_advice
+from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart, format_figure
 from console.model.view import ChartMark
 from console.settings import ApplicationSettings
 from console.suites.checklist import add_hang, count_verdicts, finish_checklist, limit_rerun_to_failures

@@ -21,7 +21,7 @@ _TARGET_BY_SELECTOR = {
 
 class ApplicationFault(Struct, frozen=True):
     name: str
-    title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
+    title: str  # Identifies stored runs. model/results/experiment_titles.py maps former titles.
     kind: FaultType
     selector: str
     fails_over: bool = True  # The cluster resumes serving while the fault is still active.

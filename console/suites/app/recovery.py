@@ -11,10 +11,10 @@ from itertools import pairwise
 from msgspec import Struct
 
 from console.model.application import ApplicationState, Period, ProbeErrorKind
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.probe_errors import ProbeCounts, count_probes, has_sustained_errors
 from console.model.cluster import Cluster
 from console.model.impact_periods import clip_periods
-from console.model.probe_errors import ProbeCounts, count_probes, has_sustained_errors
 from console.monitor.impact.lag import (
     find_cluster_return,
     find_lag,

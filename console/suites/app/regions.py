@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from console.experiments.runs.harness import POLL_S, RunHarness
+from console.faults.safety.write_consent import Writer, wait_for_consent
 from console.faults.scratch.data_split import KeySample, choose_split_keys, list_covered_regions, sample_keys
 from console.faults.scratch.readiness import advance_layout, list_regions
-from console.faults.write_consent import Writer, wait_for_consent
 from console.model.platform import PlatformError
 from console.tikv.key_encoding import ALL_KEYS, KeyRange
 from console.util.formatting import pluralize

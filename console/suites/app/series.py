@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 from console.experiments.runs.harness import RunHarness
 from console.faults.api_version import uses_api_v2
 from console.faults.lab import Lab
-from console.model.checklist import ChecklistRow, ScenarioChart
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
-from console.session.application_controller import NotReadyError
+from console.model.results.checklist import ChecklistRow, ScenarioChart
+from console.session.clients.application_controller import NotReadyError
 from console.suites.checklist import capture_chart
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import WARNING_STEP, Phase, ProgressListener

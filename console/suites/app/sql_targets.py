@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
+from console.model.clients.probe_errors import count_probes
 from console.model.platform import PlatformError
-from console.model.probe_errors import count_probes
-from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
+from console.model.sql.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
 from console.suites.server_requests import measure_request_rates
 from console.tidb import sql_catalog
 from console.tikv.address import find_component_at

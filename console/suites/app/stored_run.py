@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.criteria import Criterion, evaluate_verification, take_sample
 from console.experiments.criterion_metrics import CRITERION_METRICS, LAG_METRIC
 from console.experiments.runs.evidence import map_roles, read_versions
@@ -19,8 +19,8 @@ from console.faults.scratch.record import ScratchRecord
 from console.model.application import DataStatus
 from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, Run, RunMark, Sample
 from console.model.fault import Injection, Revert
-from console.model.fault_catalogue import FAULTS
-from console.model.run_values import RunEvent
+from console.model.fault_types import FAULTS
+from console.model.results.run_values import RunEvent
 from console.suites.evidence import Evidence
 from console.util.structs import replace
 

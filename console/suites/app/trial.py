@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.application import NOT_VERIFIED, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.fault import Injection, InjectionRequest
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
-from console.model.run_values import RunEvent
+from console.model.results.run_values import RunEvent
 from console.model.vocabulary import FaultType
 from console.monitor.observe.supervised_source import run_concurrently
-from console.session.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
+from console.session.clients.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
 from console.suites.progress import Progress
 from console.suites.runner import InconclusiveError, Trial
 from console.util.structs import replace

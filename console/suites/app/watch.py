@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.application import ApplicationState, Period, ProbeErrorKind
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.probe_errors import count_probes
 from console.model.component import SERVER_ROLES
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import clip_periods
-from console.model.probe_errors import count_probes
 from console.monitor.impact.lag import (
     find_cluster_return,
     is_serving,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from console.faults.process import PROBABLY_KILLED, STILL_LEADER
+from console.faults.cross_platform.process import PROBABLY_KILLED, STILL_LEADER
 from console.model.checks import LOCATION_CHECK, CheckResult, CheckStatus, check_reach, merge_results
 from console.model.component import format_names
 from console.model.vocabulary import FaultType

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.consistency import DATABASE_PREFIX, MAX_CHECK_RATE, CheckRequest, CheckState, Verdict
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.monitor.impact.reference_rates import is_check_in_baseline
 from console.tidb.sql_errors import DENIED_CODES
 from console.util.structs import replace

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.checklist import Checklist, ChecklistRow, Facts
 from console.model.checks import CheckStatus
 from console.model.component import format_names
 from console.model.result_summary import Advice, ResultSummary, merge_advice
+from console.model.results.checklist import Checklist, ChecklistRow, Facts
 from console.model.view import Mode
 from console.suites.checklist import count_verdicts, finish_checklist, limit_rerun_to_failures
 from console.suites.series import INTERRUPTED

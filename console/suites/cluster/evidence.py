@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from console.faults.scratch.record import ScratchRecord
-from console.model.election_settings import PdSettings, RaftSettings
+from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.suites.evidence import Evidence
 from console.suites.shell_options import ShellOptions

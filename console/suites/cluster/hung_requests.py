@@ -10,8 +10,8 @@ from msgspec import Struct
 
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.component import Role
-from console.model.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.model.load_tool import ToolDowntime
+from console.model.sql.error_codes import OTHER_CODE, TIMEOUT_CODE
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.tidb.sql_endpoint import find_sql_address
 from console.tikv.address import split_address

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from console.experiments.runs.harness import RunHarness
-from console.faults.single_points import list_servers_beside
-from console.model.checklist import Checklist, ChecklistRow
+from console.faults.safety.single_points import list_servers_beside
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
-from console.model.session_api import RefusedError
+from console.model.results.checklist import Checklist, ChecklistRow
+from console.model.session.session_api import RefusedError
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.suites.crash_ledger import CrashLedger

@@ -6,10 +6,10 @@ import statistics
 from collections.abc import Sequence
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
-from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap, measure_slow_tail, merge_periods
+from console.model.sql.error_codes import sum_error_codes
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.recovery import (

@@ -9,19 +9,19 @@ from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
 from console.faults.lab import Lab
-from console.faults.single_points import list_servers_beside
+from console.faults.safety.single_points import list_servers_beside
 from console.model.cluster import Cluster
 from console.model.component import Role, format_names
-from console.model.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.fault import Refusal, TransientRefusal
 from console.model.health.quorum import Quorums, build_quorums
-from console.model.locations import apply_hierarchy
-from console.model.placement import Placement
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
-from console.model.session_api import RefusedError
-from console.model.sites import list_all_site_levels, list_site_levels
-from console.model.sql_redundancy import find_lost_sql_tier
+from console.model.servers.domains import Domain, describe_ambiguity, normalize_domain_name
+from console.model.servers.locations import apply_hierarchy
+from console.model.servers.placement import Placement
+from console.model.servers.sites import list_all_site_levels, list_site_levels
+from console.model.session.session_api import RefusedError
+from console.model.sql.sql_redundancy import find_lost_sql_tier
 from console.util.structs import replace
 
 from .results import ScenarioResult, ScenarioVerdict

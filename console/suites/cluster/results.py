@@ -8,14 +8,14 @@ from functools import partial
 
 from msgspec import Struct, field
 
-from console.model.checklist import ScenarioChart
 from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
-from console.model.error_codes import ErrorCodes
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactType
 from console.model.labeled_enum import LabeledEnum
 from console.model.result_summary import Advice
+from console.model.results.checklist import ScenarioChart
+from console.model.sql.error_codes import ErrorCodes
 from console.monitor.impact.recovery import Bounds
 from console.suites.shell_options import ShellOptions
 from console.util.structs import replace

@@ -6,11 +6,11 @@ import math
 from typing import NamedTuple
 
 from console.model.application import Period
-from console.model.checklist import ChecklistRow, Facts, ScenarioChart, format_figure
 from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, merge_results
-from console.model.error_codes import describe_error_codes
 from console.model.fault import Outcome
 from console.model.result_summary import Advice, ResultSummary
+from console.model.results.checklist import ChecklistRow, Facts, ScenarioChart, format_figure
+from console.model.sql.error_codes import describe_error_codes
 from console.monitor.impact.recovery import Bounds
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.suites.checklist import add_hang

@@ -7,13 +7,13 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import Role, natural_sort_key
-from console.model.domains import Domain, DomainType
 from console.model.fault import InjectionRequest
 from console.model.health.membership import list_components
-from console.model.locations import list_domains
-from console.model.traffic_source import has_tidb
+from console.model.servers.domains import Domain, DomainType
+from console.model.servers.locations import list_domains
 from console.model.vocabulary import FaultType
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS
 from console.workloads.tools.load_command import LoadCommand

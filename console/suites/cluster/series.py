@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from console.experiments.runs.harness import RunHarness
 from console.model.checks import CheckStatus
 from console.model.fault import TransientRefusal
-from console.model.refusal_code import RefusalCode
+from console.model.injections.refusal_code import RefusalCode
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import Phase, ProgressListener
 from console.suites.series import Series

@@ -7,16 +7,16 @@ import shutil
 
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
-from console.faults.builtin_load import read_builtin_load
+from console.faults.cross_platform.builtin_load import read_builtin_load
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
 from console.faults.pd.slow_store_eviction import describe_any_eviction
-from console.model.builtin_load import LoadRequest
+from console.model.clients.builtin_load import LoadRequest
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.consistency import CheckRequest
-from console.model.domains import DomainType
 from console.model.health.membership import list_components
-from console.model.locations import map_locations
 from console.model.platform import PlatformError
+from console.model.servers.domains import DomainType
+from console.model.servers.locations import map_locations
 from console.tidb.sql_grants import require_grants
 from console.tidb.sql_probe import SqlProbe
 from console.util.structs import replace

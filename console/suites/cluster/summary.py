@@ -6,8 +6,8 @@ from collections import Counter
 
 from console.model.checks import CheckStatus
 from console.model.component import format_names
-from console.model.error_codes import describe_error_codes
 from console.model.impact_periods import ImpactType
+from console.model.sql.error_codes import describe_error_codes
 from console.util.formatting import format_duration, pluralize
 
 from .results import ClusterReport, CommandResult, ScenarioResult, ScenarioVerdict, ServerRow

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
-from console.model.checklist import ScenarioChart
 from console.model.component import Role
-from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest
 from console.model.health.membership import has_votes, list_components
 from console.model.platform import PlatformError, load_traits
-from console.model.session_api import RefusedError
+from console.model.results.checklist import ScenarioChart
+from console.model.servers.election_settings import find_slowest, read_pd_settings, read_raft_settings
+from console.model.session.session_api import RefusedError
 from console.model.view import ChartMark
 from console.monitor.impact.recovery import list_client_samples
 from console.monitor.impact.reference_rates import select_baseline

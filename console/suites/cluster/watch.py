@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.component import SERVER_ROLES
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import ImpactType

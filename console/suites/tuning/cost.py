@@ -9,9 +9,9 @@ from console.experiments.runs.harness import RunHarness
 from console.faults.scratch.readiness import list_regions
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.election_advice import ElectionSettings
 from console.model.fault import Injection, InjectionRequest
 from console.model.health.cluster_level import Level
+from console.model.servers.election_advice import ElectionSettings
 from console.model.vocabulary import FaultType
 from console.suites.progress import Progress
 from console.suites.runner import InconclusiveError, Trial

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import statistics
 
-from console.model.checklist import Checklist, ChecklistRow
 from console.model.fault import Outcome
-from console.model.listed_rows import ComparisonRow
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary
+from console.model.results.checklist import Checklist, ChecklistRow
+from console.model.session.listed_rows import ComparisonRow
 from console.reports.run_comparison import OUTAGE_METRIC, RECOVERY_METRIC, WRITE_STALL_METRIC, Metric
 from console.reports.run_result import build_run_chart
 from console.storage.runs import StoredRun

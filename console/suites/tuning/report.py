@@ -13,7 +13,10 @@ from msgspec import Struct, to_builtins
 from console.model.checks import choose_exit_code
 from console.model.component import Role
 from console.model.consistency import Verdict
-from console.model.election_advice import (
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
+from console.model.scratch import parse_setting
+from console.model.servers.election_advice import (
     LEASE_KEY,
     ORDER_WARNING,
     PD_ROLLOUT,
@@ -23,10 +26,7 @@ from console.model.election_advice import (
     describe_rollout,
     format_range,
 )
-from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome
-from console.model.listed_rows import ComparisonRow
-from console.model.scratch import parse_setting
+from console.model.session.listed_rows import ComparisonRow
 from console.model.view import Mode
 from console.reports.run_comparison import Metric, compare_runs, compare_values
 

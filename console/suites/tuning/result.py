@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from console.model.component import Role
-from console.model.election_advice import ElectionSettings
+from console.model.servers.election_advice import ElectionSettings
 
 
 class PauseResult(Struct, frozen=True):

@@ -9,18 +9,18 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.run_load import start_builtin_load
-from console.faults.revert_procedure import find_worst_outcome
-from console.model.checklist import ChecklistRow
+from console.faults.revert.revert_procedure import find_worst_outcome
 from console.model.checks import CheckStatus, choose_exit_code, merge_results
 from console.model.component import Role
 from console.model.consistency import Verdict
-from console.model.election_advice import recommend_for_pd, recommend_for_stores
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Status, Step, label_status
 from console.model.fault import Outcome
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.results.checklist import ChecklistRow
 from console.model.scratch import parse_setting
-from console.model.session_api import RefusedError
+from console.model.servers.election_advice import recommend_for_pd, recommend_for_stores
+from console.model.session.session_api import RefusedError
 from console.monitor.detect.crashes import ExpectedExit, list_expected_exits
 from console.monitor.state.builtin_load import has_client
 from console.reports.results import Results

@@ -12,7 +12,7 @@ from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.consistency import Verdict
 from console.model.experiment import Status
 from console.model.labeled_enum import LabeledEnum
-from console.model.listed_rows import ComparisonRow
+from console.model.session.listed_rows import ComparisonRow
 from console.reports.run_comparison import (
     MIN_RUNS,
     OUTAGE_METRIC,

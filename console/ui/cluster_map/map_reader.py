@@ -9,13 +9,13 @@ from collections.abc import Collection, Mapping, Sequence
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
-from console.model.domains import Domain
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.health.component_status import UNSEEN, ComponentStatus
 from console.model.health.membership import list_components, list_plain_servers
 from console.model.health.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
 from console.model.impact_periods import ImpactType, Source
-from console.model.locations import map_zones
+from console.model.servers.domains import Domain
+from console.model.servers.locations import map_zones
 from console.model.view import View
 from console.model.vocabulary import FaultType
 from console.monitor.impact.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions

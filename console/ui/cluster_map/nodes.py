@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.domains import PATH_SEPARATOR
 from console.model.health.component_status import ComponentStatus, Links, LinkState
+from console.model.servers.domains import PATH_SEPARATOR
 from console.ui.source_labels import choose_status_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, cut, line, measure_width
 

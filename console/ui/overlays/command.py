@@ -7,7 +7,7 @@ from textual.app import ComposeResult
 from textual.widget import Widget
 from textual.widgets import Input
 
-from console.model.theme_names import THEME_NAMES
+from console.model.session.theme_names import THEME_NAMES
 from console.ui.commands import Problem, Suggestion, find_common_start, parse_command, suggest_completions
 from console.ui.messages import CommandEntered, FilterChanged
 from console.ui.styled_text import Line, fit_words, join_parts, line, pad

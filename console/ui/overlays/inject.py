@@ -12,9 +12,9 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.domains import Domain, DomainType
 from console.model.fault import Fault
-from console.model.locations import list_domains
+from console.model.servers.domains import Domain, DomainType
+from console.model.servers.locations import list_domains
 from console.model.view import FaultEntry, View
 from console.tikv.names import ROLES_BY_SELECTOR, WHOLE_PD, find_role
 from console.ui.messages import Notice

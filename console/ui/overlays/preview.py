@@ -8,8 +8,8 @@ from textual import events
 from textual.timer import Timer
 
 from console.model.component import format_names
-from console.model.domains import format_domain
 from console.model.fault import Fault, InjectionRequest, Param, Preview
+from console.model.servers.domains import format_domain
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Row

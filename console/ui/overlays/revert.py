@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.fault import Outcome, Revert
-from console.model.lab_check import NOTHING_OWN, LabCheck
-from console.model.tasks import TASK_STOPPING
+from console.model.labs.lab_check import NOTHING_OWN, LabCheck
+from console.model.session.tasks import TASK_STOPPING
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
 from console.ui.messages import ArmRequested, Notice

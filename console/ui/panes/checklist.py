@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from console.model.checklist import Checklist
 from console.model.checks import CheckStatus
+from console.model.results.checklist import Checklist
 from console.ui.keys import Where, build_bindings
-from console.ui.result_table import STYLE_BY_STATUS, choose_row_style
+from console.ui.results.result_table import STYLE_BY_STATUS, choose_row_style
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Column, fit_column, fit_grid
 from console.ui.widgets.listing import Row

@@ -6,7 +6,9 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple, cast
 
-from console.model.diagnosis import (
+from console.model.fault import Injection, InjectionState
+from console.model.health.cluster_level import list_reasons
+from console.model.incidents.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
     DiagnosisRun,
@@ -14,8 +16,6 @@ from console.model.diagnosis import (
     Hypothesis,
     remove_delay,
 )
-from console.model.fault import Injection, InjectionState
-from console.model.health.cluster_level import list_reasons
 from console.model.view import View
 from console.monitor.impact.cluster_status import Impact, build_cluster_status
 from console.monitor.impact.sql_text import describe_sql_activity

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
-from console.model.fault_record import FaultRecord
-from console.model.lab_check import ForeignFault
+from console.model.injections.fault_record import FaultRecord
+from console.model.labs.lab_check import ForeignFault
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import zip_longest
 
-from console.model.run_behaviour import format_number
-from console.model.run_values import RunEvent
+from console.model.results.run_behaviour import format_number
+from console.model.results.run_values import RunEvent
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.ui.formatting import format_clock, format_clock_tenths
-from console.ui.result_lines import draw_result
+from console.ui.results.result_lines import draw_result
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap, wrap_after
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row

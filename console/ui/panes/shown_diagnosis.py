@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.diagnosis import (
+from console.model.incidents.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
     DiagnosisRun,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 
+from console.model.clients.reads import ReadRound
 from console.model.cluster import Cluster, TrafficSample
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
-from console.model.fault_record import align_periods
 from console.model.impact_periods import ImpactType, Source
-from console.model.measures import measure_stores_p99_ms
-from console.model.reads import ReadRound
+from console.model.injections.fault_record import align_periods
+from console.model.results.measures import measure_stores_p99_ms
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.impact_text import round_rate
 from console.monitor.impact.lag import is_serving

@@ -18,9 +18,9 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from console.model.cluster import format_source
-from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactType, Source
-from console.model.incident import DetectionSource
+from console.model.incidents.incident import DetectionSource
+from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST

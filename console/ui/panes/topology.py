@@ -9,11 +9,11 @@ from textual import events
 from textual.actions import SkipAction
 
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
-from console.model.domains import Domain, DomainType
 from console.model.health.component_status import Links, LinkState
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
-from console.model.locations import list_domains
+from console.model.servers.domains import Domain, DomainType
+from console.model.servers.locations import list_domains
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.ui.cluster_map.box_plan import plan_boxes
 from console.ui.cluster_map.boxes import draw_boxes

@@ -11,8 +11,8 @@ from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.error_text import describe_failure
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
-from console.model.locations import map_platform_zones
 from console.model.observation import Reach
+from console.model.servers.locations import map_platform_zones
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.tikv.names import find_role

@@ -16,9 +16,9 @@ from textual.reactive import reactive
 from textual.screen import Screen
 from textual.widget import Widget
 
-from console.model.checklist import Checklist
-from console.model.session_api import RefusedError
-from console.model.tasks import Task, TaskPlan
+from console.model.results.checklist import Checklist
+from console.model.session.session_api import RefusedError
+from console.model.session.tasks import Task, TaskPlan
 from console.model.view import DrillEntry, View
 from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW

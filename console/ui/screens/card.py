@@ -7,7 +7,7 @@ from textual.app import ComposeResult
 from console.model.view import ChapterFocus, View
 from console.ui.closing_card import ClosingCard
 from console.ui.keys import Key, Where, build_bindings
-from console.ui.result_lines import draw_result
+from console.ui.results.result_lines import draw_result
 from console.ui.screen_copies import save_card
 from console.ui.styled_text import Line, line
 from console.ui.themes import find_style_sheets

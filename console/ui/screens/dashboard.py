@@ -8,9 +8,9 @@ from textual.layout import Layout
 from textual.timer import Timer
 from textual.widget import Widget
 
-from console.model.checklist import Checklist
 from console.model.component import natural_sort_key
-from console.model.tasks import Task
+from console.model.results.checklist import Checklist
+from console.model.session.tasks import Task
 from console.model.view import ChapterFocus, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
 from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size

@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual import on
 from textual.app import ComposeResult
 
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.model.view import ExperimentEntry, ExperimentRun, View
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.run_progress import STATUS_TONES, RunProgress

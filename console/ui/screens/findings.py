@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from console.model.cluster import Cluster, format_source
-from console.model.fault_record import FaultRecord
-from console.model.incident import DetectionSource, Finding, Incident
-from console.model.ticket import Ticket, TicketEntry
+from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.incidents.ticket import Ticket, TicketEntry
+from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.model.vocabulary import Symptom
 from console.monitor.impact.impact_text import label_period

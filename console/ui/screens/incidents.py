@@ -13,10 +13,10 @@ from textual.app import ComposeResult
 from textual.message import Message
 
 from console.model.cluster import Cluster, format_source
-from console.model.diagnosis import Diagnosis
-from console.model.fault_record import FaultRecord
-from console.model.incident import DetectionSource, Incident
-from console.model.ticket import Ticket, TicketAct, TicketState
+from console.model.incidents.diagnosis import Diagnosis
+from console.model.incidents.incident import DetectionSource, Incident
+from console.model.incidents.ticket import Ticket, TicketAct, TicketState
+from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.ui.formatting import format_clock, format_seconds
 from console.ui.keys import Where, build_bindings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from console.model.session_api import UnavailableError
+from console.model.session.session_api import UnavailableError
 from console.ui.keys import Where
 
 from .base import ConsoleScreen

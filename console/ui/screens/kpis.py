@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from textual.app import ComposeResult
 
-from console.model.listed_rows import Kpi, KpiResult
-from console.model.session_api import UnavailableError
+from console.model.session.listed_rows import Kpi, KpiResult
+from console.model.session.session_api import UnavailableError
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid

@@ -9,18 +9,18 @@ from itertools import chain, pairwise
 from textual import on
 from textual.app import ComposeResult
 
-from console.model.checklist import Checklist
 from console.model.experiment import find_check_status
 from console.model.fault import Outcome
-from console.model.listed_rows import Comparison, ReportEntry
-from console.model.session_api import UnavailableError
+from console.model.results.checklist import Checklist
+from console.model.session.listed_rows import Comparison, ReportEntry
+from console.model.session.session_api import UnavailableError
 from console.model.view import View
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import Notice
-from console.ui.result_lines import draw_result, stack
-from console.ui.result_table import STYLE_BY_STATUS, draw_sparkline
+from console.ui.results.result_lines import draw_result, stack
+from console.ui.results.result_table import STYLE_BY_STATUS, draw_sparkline
 from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets

@@ -5,8 +5,8 @@ from __future__ import annotations
 from textual.app import ComposeResult
 from textual.containers import Horizontal
 
-from console.model.checklist import Checklist
-from console.model.tasks import TEST_RUNNING
+from console.model.results.checklist import Checklist
+from console.model.session.tasks import TEST_RUNNING
 from console.model.view import ChartMark, View
 from console.ui.keys import Key, Where, build_bindings
 from console.ui.layout import COMPACT_SCREEN, has_size
@@ -14,7 +14,7 @@ from console.ui.panes.base import Pane
 from console.ui.panes.check_line import describe_check
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.panes.topology import Topology
-from console.ui.result_lines import (
+from console.ui.results.result_lines import (
     draw_banner,
     draw_conclusion,
     draw_notes,
@@ -23,7 +23,7 @@ from console.ui.result_lines import (
     draw_throughput,
     stack,
 )
-from console.ui.result_table import choose_row_style, draw_rows
+from console.ui.results.result_table import choose_row_style, draw_rows
 from console.ui.screen_copies import copy_text
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets

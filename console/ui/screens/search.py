@@ -5,8 +5,8 @@ from __future__ import annotations
 from textual import on
 from textual.app import ComposeResult
 
-from console.model.listed_rows import FoundIn, SearchResult
-from console.model.session_api import UnavailableError
+from console.model.session.listed_rows import FoundIn, SearchResult
+from console.model.session.session_api import UnavailableError
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap

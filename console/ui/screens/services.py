@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from textual.app import ComposeResult
 
-from console.model.listed_rows import ServiceState, ServiceStatus
+from console.model.session.listed_rows import ServiceState, ServiceStatus
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid

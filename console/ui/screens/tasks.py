@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from textual.app import ComposeResult
 
-from console.model.session_api import RefusedError
-from console.model.tasks import Task, TaskChoice, TaskPlan, format_estimate, is_simulator_only
+from console.model.session.session_api import RefusedError
+from console.model.session.tasks import Task, TaskChoice, TaskPlan, format_estimate, is_simulator_only
 from console.model.view import View
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after

@@ -6,8 +6,8 @@ import math
 from collections.abc import Sequence
 
 from console.faults.lab import Lab
-from console.faults.write_consent import Writer, request_consent
-from console.model.builtin_load import RECORD_BYTES, RECORDS, BuiltinLoadState, describe_workload
+from console.faults.safety.write_consent import Writer, request_consent
+from console.model.clients.builtin_load import RECORD_BYTES, RECORDS, BuiltinLoadState, describe_workload
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.workloads.consistency.config import CheckConfig, ClientProcess

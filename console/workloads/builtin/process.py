@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from console.faults.lab import Lab, read_loop_time
-from console.model.builtin_load import BuiltinLoadState, LoadPhase, LoadTick
+from console.model.clients.builtin_load import BuiltinLoadState, LoadPhase, LoadTick
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
 from console.model.vocabulary import FaultType
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.leases import identify_this_process
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 from console.tikv.cluster_identity import ClusterReplacedError

@@ -14,7 +14,7 @@ from itertools import accumulate
 from random import Random
 from typing import Protocol
 
-from console.model.builtin_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
+from console.model.clients.builtin_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
 from console.model.consistency import OperationOutcome
 from console.model.platform import PlatformError
 from console.tikv.raw_client import RawResult

@@ -18,8 +18,8 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 import msgspec
 
 from console.faults.lab import Lab
-from console.faults.watchdog_process import open_log
-from console.model.builtin_load import is_load_run
+from console.faults.revert.watchdog_process import open_log
+from console.model.clients.builtin_load import is_load_run
 from console.model.consistency import MAX_CHECK_RATE, CheckState
 from console.model.oracles import Oracle
 from console.settings import RecordSettings, Settings

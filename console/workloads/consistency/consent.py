@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.faults.lab import Lab
-from console.faults.write_consent import WriteConsent, Writer, request_consent
+from console.faults.safety.write_consent import WriteConsent, Writer, request_consent
 from console.model.component import Role
 from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, CheckPreview, CheckRequest
 from console.monitor.observe.instance_facts import InstanceFacts

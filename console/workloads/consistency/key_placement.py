@@ -11,8 +11,8 @@ from console.faults.lab import Lab
 from console.faults.pd.control import list_evicted_stores
 from console.faults.pd_queries import map_store_names
 from console.model.consistency import StoreRoles
-from console.model.placement import Placement
 from console.model.platform import PlatformError
+from console.model.servers.placement import Placement
 from console.tikv.allowed_moves import AllowedMoves
 from console.tikv.region_route import RegionRoute
 from console.util.input.shapes import read_list, read_mapping

@@ -12,7 +12,7 @@ from console.faults.lab import Lab, read_loop_time
 from console.faults.scratch.record import use_lab
 from console.faults.server_endpoint import open_store_endpoint
 from console.model.consistency import OperationOutcome, StoreRoles, format_database
-from console.model.fault_catalogue import BACKGROUND_KINDS
+from console.model.fault_types import BACKGROUND_KINDS
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.check_keys import add_keys, forget_keys

@@ -14,7 +14,8 @@ from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckPhase, CheckState, Model, OperationOutcome, Verdict
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.storage.journal import Journal
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient

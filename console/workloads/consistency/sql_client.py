@@ -20,7 +20,7 @@ from typing import Any
 from msgspec import Struct
 
 from console.faults.lab import Lab, read_loop_time
-from console.model.builtin_load import RECORD_BYTES
+from console.model.clients.builtin_load import RECORD_BYTES
 from console.model.consistency import (
     CLIENTS,
     DATABASE_PREFIX,

@@ -12,16 +12,16 @@ import pytest
 import yaml
 
 from console.experiments.campaign_file import check_campaign
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.parser import parse_document
 from console.experiments.run_state import RunState
 from console.experiments.runs import campaign
 from console.experiments.runs.campaign import CampaignListener, CampaignRunner
 from console.experiments.runs.harness import RunHarness
-from console.model.campaign import Campaign, CampaignState
 from console.model.experiment import Experiment, Run, Sample, Status
 from console.model.fault import Outcome
 from console.model.health.cluster_level import Level
+from console.model.results.campaign import Campaign, CampaignState
 from console.reports.campaign_report import CampaignRecord
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign

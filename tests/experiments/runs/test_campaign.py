@@ -15,10 +15,10 @@ import pytest
 import yaml
 
 from console.experiments.runs.campaign import CampaignError
-from console.model.campaign import CampaignState, ItemState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
 from console.model.fault import Outcome
+from console.model.results.campaign import CampaignState, ItemState
 from console.reports.campaign_report import build_report, choose_exit_code, describe_trend, to_data
 from console.util.structs import replace
 from tests.experiments.served import build_short_experiment, open_runner

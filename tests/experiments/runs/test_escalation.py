@@ -9,8 +9,9 @@ import json
 from pathlib import Path
 
 from console.experiments.runs.follow_up import escalate_run
-from console.model.ticket import TicketState
-from console.storage import audit, tickets
+from console.model.incidents.ticket import TicketState
+from console.storage import tickets
+from console.storage.audit_log import audit
 from console.storage.database import open_database
 
 from .finished_runs import build_run

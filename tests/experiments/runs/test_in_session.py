@@ -19,9 +19,10 @@ from console.experiments.runs.in_session import LibraryExperiments, install_expe
 from console.model.cluster import Cluster, Regions
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
 from console.model.fault import Outcome
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.session.live import Session
-from console.storage import Database, StorageError, audit
+from console.storage import Database, StorageError
+from console.storage.audit_log import audit
 from console.util.structs import replace
 from tests.support.results import build_stored_run
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from console.experiments.chaoslib_secrets import (
+from console.experiments.chaoslib.chaoslib_secrets import (
     REDACTED_TEXT,
     ExperimentSecrets,
     remove_inline_secrets,

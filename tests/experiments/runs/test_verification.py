@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run as run_command
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.runs.run_files import write_run_files
 from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
 from console.model.cluster import Cluster, Member, Probe, Regions, Store
@@ -19,7 +19,8 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.platforms.docker.lab import _parse_time
-from console.storage import Database, audit, runs, started_runs
+from console.storage import Database, runs, started_runs
+from console.storage.audit_log import audit
 from console.storage.journal import Journal
 from console.util.structs import replace
 from tests.experiments.fake_world import FakeWorld, run_experiment
@@ -222,7 +223,7 @@ def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, exit_code, monke
     async def check_run(*_):
         return [CheckResult("stores", passed, "")]
 
-    monkeypatch.setattr("console.cli.verify._check_run", check_run)
+    monkeypatch.setattr("console.cli.commands.verify._check_run", check_run)
     code = run_command(["verify", "run7", "--confirm"])
     assert code == exit_code
 

@@ -6,11 +6,11 @@ from collections.abc import AsyncGenerator
 
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.fact import FactSources
-from console.model.diagnosis import Advice, AttachedFile
+from console.model.incidents.diagnosis import Advice, AttachedFile
 from console.model.view import View
-from console.session.run_reports import Reports
-from console.session.text_search import TextSearch
-from console.session.tickets import Tickets
+from console.session.history.run_reports import Reports
+from console.session.history.text_search import TextSearch
+from console.session.history.tickets import Tickets
 from console.settings import Settings
 from console.util.structs import replace
 from tests.ui import fakes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.diagnosis import DiagnosisStatus
+from console.model.incidents.diagnosis import DiagnosisStatus
 
 from .grounds import ask_advisor
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from console.extras.advisor.recorded import add_recording
-from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.settings import AdvisorSettings, DiagnoseSettings, Settings
 from console.util.structs import replace
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model

@@ -18,10 +18,10 @@ from console.extras.advisor.fact import FactSources
 from console.extras.advisor.manual_pages import read_whole_sections
 from console.extras.advisor.prompts import ModeError, find_flaws, load_modes, read_mode
 from console.extras.advisor.topics import SECTION_TOPICS
-from console.model.diagnosis import RULES_AUTHOR, DiagnosisStatus
-from console.session.run_reports import Reports
-from console.session.text_search import TextSearch
-from console.session.tickets import Tickets
+from console.model.incidents.diagnosis import RULES_AUTHOR, DiagnosisStatus
+from console.session.history.run_reports import Reports
+from console.session.history.text_search import TextSearch
+from console.session.history.tickets import Tickets
 from console.settings import Settings
 from console.storage import Database, watch_log
 from console.storage.database import open_database

@@ -19,14 +19,14 @@ from console.extras.advisor.fact import AdviceRequest
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.extras.advisor.service import build_offline_advisor
 from console.extras.advisor.wording import parse_question
-from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.health.cluster_level import Level
-from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
-from console.model.ticket import Ticket
+from console.model.incidents.diagnosis import DiagnosisStatus
+from console.model.incidents.ticket import Ticket
+from console.model.session.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.view import View
-from console.session.text_search import TextSearch
+from console.session.history.text_search import TextSearch
 from console.settings import Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
@@ -49,7 +49,7 @@ DIAGNOSED_VIEW = build_diagnosed_view()  # The console killed tikv1, and the rul
         (fakes.build_view(), "how is tikv2 doing", "tikv2", "live state: tikv2"),
         (fakes.build_view(), "what is the throughput", "ops/s", "live state: clients"),
         (DIAGNOSED_VIEW, "what did I inject?", "kill on tikv1", "live state: injections"),
-        (None, "where is the guard implemented?", "console/faults/guard.py", "console/faults/guard.py"),
+        (None, "where is the guard implemented?", "console/faults/safety/guard.py", "console/faults/safety/guard.py"),
         (None, "what is wrong?", "Not connected to a cluster", "live state"),
     ],
 )
@@ -227,7 +227,7 @@ async def test_past_detection_time_comes_from_ticket(monkeypatch: pytest.MonkeyP
     async def list_tickets(_: object) -> tuple[Ticket, ...]:
         return (replace(screen_data.build_ticket(4), evidence=("+11.2s pd: no heartbeat",)),)
 
-    monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", list_tickets)
+    monkeypatch.setattr("console.session.history.tickets.Tickets.list_tickets", list_tickets)
     answer = await ask_advisor(fakes.build_view(), "how fast was it detected?")
     assert "T4" in answer.text
     assert "+11.2s pd: no heartbeat" in answer.text
@@ -275,8 +275,8 @@ async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.Monk
         ReportEntry(name, name, "", rollback="", why="", mode="LIVE", began_wall=time.time(), took_s=1.0)
         for name in ("N-1", "Demo: a", "Demo: b")
     )
-    monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
-    monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", AsyncMock(return_value=()))
+    monkeypatch.setattr("console.session.history.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
+    monkeypatch.setattr("console.session.history.tickets.Tickets.list_tickets", AsyncMock(return_value=()))
     answer = await ask_advisor(None, "what happened since yesterday")
 
     assert "1 experiment, 2 demos." in answer.text
@@ -290,7 +290,7 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
         ReportEntry("r1", name, status, rollback="", why="", mode="LIVE", began_wall=0.0, took_s=1.0)
         for name, status in results.items()
     )
-    monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
+    monkeypatch.setattr("console.session.history.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
     answer = await ask_advisor(None, question)
 
     assert "HYPOTHESIS_REJECTED" in answer.text

@@ -20,10 +20,10 @@ from console.extras.advisor.tension_facts import (
     load_trade_offs,
 )
 from console.extras.advisor.wording import Question
-from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault import Injection
-from console.storage import audit
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus
 from console.storage.advice import add_advice
+from console.storage.audit_log import audit
 from console.storage.database import open_database
 from console.storage.journal import Journal
 

@@ -16,7 +16,7 @@ from console.extras.assessment import attacks, trial
 from console.extras.assessment.service import TrialService, is_critical
 from console.extras.assessment.trial import CHECKED_APART, TrialVerdict, run_check
 from console.model.exit_codes import ExitCode
-from console.model.listed_rows import TrialOutcome
+from console.model.session.listed_rows import TrialOutcome
 from console.sim.scenarios import load_scenarios
 from console.storage import trials
 from console.storage.database import open_database

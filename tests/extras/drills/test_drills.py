@@ -41,8 +41,8 @@ from console.extras.drills.post_mortem_review import SECTION_TEXTS, build_post_m
 from console.extras.drills.scripted_operator import play_drill, try_drill
 from console.extras.drills.task_watch import TaskWatch
 from console.model.fault import InjectionState
-from console.model.listed_rows import FoundIn
-from console.model.session_api import UnavailableError
+from console.model.session.listed_rows import FoundIn
+from console.model.session.session_api import UnavailableError
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.session.live import Session
 from console.sim.scenarios.scenario import load_scenarios

@@ -9,7 +9,7 @@ from console.extras.watch.endpoints import ForgedRequests
 from console.model.fault import Outcome
 from console.reports.period_figures import load_period_figures
 from console.settings import AlertRoute
-from console.storage import audit
+from console.storage.audit_log import audit
 from console.storage.database import open_database
 from tests.experiments.runs.finished_runs import build_run
 

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from console.extras.watch.chat.slash_commands import build_commands
 from console.extras.watch.chats import ChatAdvisor
-from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.session.live import Session
 from tests.ui import fakes
 

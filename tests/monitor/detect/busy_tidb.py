@@ -5,7 +5,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass
 
-from console.model.sql_evidence import LATENCY_LIMITS
+from console.model.sql.sql_evidence import LATENCY_LIMITS
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from tests.monitor.detect.sql_metrics import IDLE, TidbFeed
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from console.model.sql_evidence import SqlRates
+from console.model.sql.sql_evidence import SqlRates
 
 from .busy_tidb import count_statements
 

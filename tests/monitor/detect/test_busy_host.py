@@ -13,7 +13,7 @@ from random import Random
 import pytest
 
 from console.model.health.cluster_level import Level, evaluate_level
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 from console.monitor.detect import Detection

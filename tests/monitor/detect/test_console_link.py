@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from console.model.clients.reads import READER, ROUND_KIND
 from console.model.observation import Observation
-from console.model.reads import READER, ROUND_KIND
 from console.model.vocabulary import Symptom
 from console.monitor.detect import Detection
 

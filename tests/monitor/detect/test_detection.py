@@ -14,7 +14,7 @@ from importlib import import_module
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 from console.monitor.detect import Detection, reduce_to_data_plane

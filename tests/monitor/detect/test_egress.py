@@ -10,7 +10,7 @@ import pytest
 
 from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
-from console.model.incident import DetectionSource
+from console.model.incidents.incident import DetectionSource
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.path import EgressDetector
 from console.monitor.detect.ledger import Ledger

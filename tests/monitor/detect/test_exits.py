@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import pytest
 
 from console.model.crash import EndReason
-from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.monitor.detect.crashes import ExpectedExit, list_crashes
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.util.structs import replace

@@ -12,7 +12,7 @@ import pytest
 
 from console.model.cluster import Cluster, Store, StoreMetrics, TrafficSample, Workload
 from console.model.consistency import CheckPhase, CheckState, CheckTick
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.incident import DetectionSource, Finding
 from console.model.load_tool import LoadToolState, ToolPhase
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.load import ForeignLoadDetector

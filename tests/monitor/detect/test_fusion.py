@@ -11,8 +11,8 @@ from typing import NamedTuple
 import pytest
 
 from console.model.cluster import Cluster, Observer
-from console.model.domains import Domain, DomainType
-from console.model.incident import Finding, Incident
+from console.model.incidents.incident import Finding, Incident
+from console.model.servers.domains import Domain, DomainType
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.fusion import ROLLING_PAUSE_S, Fusion
 from console.monitor.detect.symptoms import SYMPTOMS

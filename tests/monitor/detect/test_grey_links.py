@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
 from console.model.observation import DOCKER, Observation
 from console.model.vocabulary import Symptom
 from console.monitor.detect import Detection

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from console.model.cluster import Cluster, Observer, Store, StoreMetrics
-from console.model.incident import DetectionSource
+from console.model.incidents.incident import DetectionSource
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.metrics import MetricsDetector
 from console.monitor.detect.ledger import Ledger

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.model.cluster import Cluster, Member, Probe, Store
-from console.model.incident import DetectionSource
+from console.model.incidents.incident import DetectionSource
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.pd_config import PdConfigDetector

@@ -11,7 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from console.model.health.component_health import evaluate_store
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 from console.monitor.detect import Detection

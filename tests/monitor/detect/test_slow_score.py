@@ -10,7 +10,7 @@ from __future__ import annotations
 import pytest
 
 from console.model.cluster import Cluster, Member, Observer, Probe, Store, StoreMetrics
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.incident import DetectionSource, Finding
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.slow_score import SlowScoreDetector

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from console.model.sql_evidence import RunningStatements, StatementHistory
+from console.model.sql.sql_evidence import RunningStatements, StatementHistory
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.impact.sql_text import describe_lead_statement
 from tests.monitor.detect.busy_tidb import JOBS, App, run_busy_tidb

@@ -8,8 +8,8 @@ from unittest.mock import Mock, call
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.sql_causes import find_error_group
-from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlRates, SqlSample
+from console.model.sql.sql_causes import find_error_group
+from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlRates, SqlSample
 from console.monitor.detect import sql_rules as rules
 from console.monitor.detect.detectors.sql import SqlEndpointDetector, SqlTrafficDetector
 from console.monitor.detect.sql_baseline import SqlBaseline

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlSample
+from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlSample
 from console.monitor.detect.detectors.sql import SqlTrafficDetector
 from console.monitor.detect.sql_rules import is_endpoint_failing
 from tests.monitor.detect.busy_tidb import count_statements

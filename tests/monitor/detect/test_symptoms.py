@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.incident import DetectionSource, Finding
+from console.model.incidents.incident import DetectionSource, Finding
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors import DETECTORS
 from console.monitor.detect.symptoms import SYMPTOMS, describe_finding

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.observation import Observation
 from console.monitor.diagnose.llm.bundle import Bundle, build_bundle
 from console.monitor.diagnose.llm.message import Chunk, DiagnosisError, NarrativeText

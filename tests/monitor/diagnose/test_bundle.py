@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from console.model.cluster import Cluster, Instance, InstanceStats, Probe, SourceHealth, Store
 from console.model.component import Role
-from console.model.fault_catalogue import DIAGNOSIS_WORDS, FAULTS
-from console.model.incident import Incident
+from console.model.fault_types import DIAGNOSIS_WORDS, FAULTS
+from console.model.incidents.incident import Incident
 from console.model.observation import Reach
 from console.monitor.diagnose.llm.bundle import BaselineHistory, build_bundle
 from console.monitor.diagnose.llm.prompt import build_answer_schema, build_system_prompt

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
+from console.model.incidents.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.ambiguity import compare_diagnoses, find_ambiguity
 from console.monitor.diagnose.signatures import Signature, load_signatures
 from console.monitor.observe.addresses import ComponentAddresses
-from console.session.deciding_tests import run_deciding_test
+from console.session.diagnosis.deciding_tests import run_deciding_test
 
 
 def test_exclusive_hypotheses_carry_the_deciding_test() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.correct_diagnosis import is_correct_diagnosis
+from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.sim.evaluate.flight import WARMUP_S

@@ -10,8 +10,8 @@ import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.model.component import Role
-from console.model.election_settings import PdSettings, RaftSettings
 from console.model.fault import InjectionRequest
+from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.model.view import View
 from console.monitor.diagnose.election_text import explain_outage
 from console.monitor.diagnose.llm.bundle import build_bundle

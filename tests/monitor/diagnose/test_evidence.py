@@ -10,7 +10,7 @@ import pytest
 from console.model.cluster import Cluster, Instance, Probe, Store, Workload
 from console.model.component import Role
 from console.model.crash import EndReason
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.evidence import Evidence, gather_evidence

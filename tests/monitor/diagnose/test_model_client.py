@@ -15,13 +15,13 @@ from pathlib import Path
 import pytest
 
 from console.extras.advisor.advisor import calculate_price
-from console.model.diagnosis import Advice, DiagnosisStatus
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
+from console.model.incidents.diagnosis import Advice, DiagnosisStatus
 from console.monitor.diagnose.llm.answer import parse_answer
 from console.monitor.diagnose.llm.bundle import TOKEN_BUDGET
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
-from console.session.diagnoser import Diagnoser, save_prompt
+from console.session.diagnosis.diagnoser import Diagnoser, save_prompt
 from tests.support.model_server import ScriptedEndpoint
 
 from .model_answers import KILL_BUNDLE, build_answer

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.diagnosis import Diagnosis
+from console.model.incidents.diagnosis import Diagnosis
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.diagnose.signatures import load_signatures
 from console.sim.evaluate.flight import WARMUP_S

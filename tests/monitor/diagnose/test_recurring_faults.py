@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.diagnosis import Diagnosis
+from console.model.incidents.diagnosis import Diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

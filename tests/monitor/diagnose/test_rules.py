@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from console.model.cluster import Cluster, Observer
 from console.model.component import Role
-from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import Level, evaluate_level
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.symptoms import Signal

@@ -11,7 +11,7 @@ import pytest
 
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
-from console.model.fault_catalogue import DIAGNOSIS_WORDS
+from console.model.fault_types import DIAGNOSIS_WORDS
 from console.model.vocabulary import FaultType
 from console.monitor.detect.symptoms import Signal
 from console.monitor.diagnose.evidence import Evidence

@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from console.model.clients.reads import OwnReads, ReadRound
 from console.model.cluster import Cluster, Instance, Workload
 from console.model.component import Role
-from console.model.incident import Incident
-from console.model.reads import OwnReads, ReadRound
-from console.model.sql_causes import Layer, SqlCause
-from console.model.sql_evidence import (
+from console.model.incidents.incident import Incident
+from console.model.sql.sql_causes import Layer, SqlCause
+from console.model.sql.sql_evidence import (
     ConnectResult,
     OpenTransaction,
     RunningStatements,
@@ -25,7 +25,7 @@ from console.model.sql_evidence import (
 from console.monitor.diagnose.llm.answer import parse_answer
 from console.monitor.diagnose.llm.bundle import TOKEN_BUDGET, BaselineHistory, build_bundle
 from console.monitor.diagnose.llm.prompt import build_answer_schema
-from console.session.sql_tool import SqlTool
+from console.session.diagnosis.sql_tool import SqlTool
 from console.sim.wire.anthropic.server import fill_schema
 from console.util.structs import replace
 from tests.support.builders import build_traffic

@@ -9,10 +9,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
+from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident, can_displace, rank_incident
-from console.session.diagnosis_policy import DiagnosisPolicy
+from console.session.diagnosis.diagnosis_policy import DiagnosisPolicy
 from console.settings import DiagnoseSettings
 
 

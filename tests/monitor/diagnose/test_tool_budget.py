@@ -13,13 +13,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.llm.message import Chunk, DiagnosisAnswer, TokenUsage, ToolCall
 from console.monitor.diagnose.llm.prompt import PD_PATHS
 from console.monitor.observe.addresses import ComponentAddresses
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.session.diagnoser import ModelTools, save_tool_calls
+from console.session.diagnosis.diagnoser import ModelTools, save_tool_calls
 from console.tikv.pd_client import PdClient
 from tests.support.model_server import ScriptedEndpoint
 

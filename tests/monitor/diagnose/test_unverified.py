@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from console.model.cluster import Cluster, Instance
 from console.model.component import Role
-from console.model.diagnosis import Hypothesis
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.monitor.diagnose.evidence import gather_evidence
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
+from console.model.clients.impact_summary import ImpactSummary
+from console.model.clients.reads import READER
 from console.model.cluster import Cluster, Workload
-from console.model.impact_summary import ImpactSummary
 from console.model.observation import Observation
-from console.model.reads import READER
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.state import fold
 from tests.support.builders import build_traffic

@@ -9,7 +9,7 @@ from random import Random
 
 from console.model.application import Period
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.observation import YCSB, Observation
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.fault import Injection, InjectionState, Target
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.session_events import FaultRemoved
+from console.model.session.session_events import FaultRemoved
 from console.monitor.impact.attribution import FaultSpan, summarize_faults, summarize_span
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.measurement import ImpactLog
-from console.session.records.tracker import FaultTracker
+from console.session.fault_records.tracker import FaultTracker
 from console.util.structs import replace
 from tests.support.impact import measure_impact
 

@@ -18,12 +18,12 @@ import pytest
 
 from console.model.application import Period
 from console.model.cluster import SqlServer
-from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactType
-from console.model.incident import Incident
+from console.model.incidents.incident import Incident
+from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.impact_text import describe_impact, summarize_impact
-from console.session.records.events import list_record_events
+from console.session.fault_records.events import list_record_events
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
 from tests.support.impact import add_impact, measure_impact

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import pytest
 
+from console.model.clients.reads import READER
 from console.model.cluster import Cluster, SqlServer
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.impact_periods import ImpactType, measure_overlap, merge_periods
-from console.model.reads import READER
 from console.monitor.impact.attribution import FaultSpan, summarize_faults
 from console.monitor.state import fold
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

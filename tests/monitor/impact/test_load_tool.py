@@ -10,12 +10,12 @@ import pytest
 from console.experiments.criteria import parse_criterion, take_sample
 from console.experiments.criterion_metrics import RunMeasures
 from console.model.application import Period
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
-from console.model.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes
 from console.model.experiment import Sample
 from console.model.impact_periods import ImpactType
-from console.model.impact_summary import ImpactSummary
 from console.model.observation import BUILTIN_LOAD, CONSOLE, LOAD_TOOL, YCSB, Observation
+from console.model.sql.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import describe_impact, summarize_impact
 from console.monitor.observe.ycsb import LogThinner

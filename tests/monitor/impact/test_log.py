@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from console.model.application import Period
-from console.model.client_impact import ClientImpact
+from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster, Workload
 from console.model.impact_periods import ImpactType
 from console.monitor.impact import tracks

@@ -13,17 +13,17 @@ import pytest
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
 from console.model.application import Period
+from console.model.clients.impact_summary import ImpactSummary
+from console.model.clients.reads import READER
 from console.model.cluster import Cluster, SqlServer
-from console.model.fault_record import FaultRecord
-from console.model.impact_summary import ImpactSummary
+from console.model.injections.fault_record import FaultRecord
 from console.model.observation import YCSB, Observation
-from console.model.reads import READER
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.thresholds import MIN_MISSED_S
 from console.monitor.observe.record import read_record
 from console.monitor.state import fold
-from console.session.records.events import list_record_events
+from console.session.fault_records.events import list_record_events
 from console.suites.cluster.measurement import add_rejoin, measure_fault
 from console.suites.cluster.results import ScenarioMeasurement
 from console.util.structs import replace

@@ -2,9 +2,9 @@
 
 import pytest
 
-from console.model.database_time import Wait
-from console.model.sql_causes import Layer
-from console.model.sql_evidence import SqlMetric, SqlRates
+from console.model.sql.database_time import Wait
+from console.model.sql.sql_causes import Layer
+from console.model.sql.sql_evidence import SqlMetric, SqlRates
 from console.monitor.impact.attribution import FaultSpan, summarize_faults
 from console.monitor.impact.impact_text import DURING_ANOTHER, summarize_impact
 from console.monitor.impact.sql_text import describe_database_time

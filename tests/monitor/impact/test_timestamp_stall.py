@@ -11,8 +11,8 @@ import math
 
 import pytest
 
+from console.model.clients.reads import READER
 from console.model.observation import Observation, is_urgent
-from console.model.reads import READER
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.impact_text import describe_impact, summarize_impact
 from tests.support.impact import measure_impact

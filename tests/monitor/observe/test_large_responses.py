@@ -12,7 +12,7 @@ import pytest
 from console.model.cluster import StoreMetrics
 from console.model.component import Role
 from console.model.observation import Observation
-from console.model.sql_evidence import SqlEvidence
+from console.model.sql.sql_evidence import SqlEvidence
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.pace import Pace
 from console.monitor.observe.pd import PdMemberProbe

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound
-from console.monitor.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRounds, choose_sample
+from console.model.clients.reads import MAX_SAMPLED_REGIONS, ReadRound
+from console.monitor.observe.read_probes.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRounds, choose_sample
 
 
 class MockStores:

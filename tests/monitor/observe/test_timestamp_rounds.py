@@ -6,7 +6,11 @@ through a round without a timestamp. The first round of a test asks all members,
 
 from __future__ import annotations
 
-from console.monitor.observe.timestamp_rounds import UNMEASURED_PERIOD_ROUNDS, TimestampAnswer, TimestampRounds
+from console.monitor.observe.read_probes.timestamp_rounds import (
+    UNMEASURED_PERIOD_ROUNDS,
+    TimestampAnswer,
+    TimestampRounds,
+)
 
 MEMBERS = ["pd0", "pd1", "pd2"]
 

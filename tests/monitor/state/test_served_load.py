@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.model.cluster import Cluster
-from console.model.measures import measure_cluster
 from console.model.observation import YCSB, Observation
+from console.model.results.measures import measure_cluster
 from console.monitor.state.fold import fold
 
 SUMMARY = "READ   - Takes(s): {0}, Count: {1}, OPS: 100.0, Avg(us): 900, Min(us): 1, Max(us): 9, 99th(us): 9"

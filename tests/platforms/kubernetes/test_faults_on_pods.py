@@ -14,7 +14,7 @@ import pytest
 from console.experiments.runs.experiment import SessionContext
 from console.experiments.runs.harness import RunHarness
 from console.faults import apply
-from console.faults.foreign_faults import check_lab
+from console.faults.other_users.foreign_faults import check_lab
 from console.faults.platform import get_platform
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom

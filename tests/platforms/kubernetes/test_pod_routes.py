@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 import pytest_asyncio
 
-from console.faults.markers import read_markers
+from console.faults.other_users.markers import read_markers
 from console.faults.platform import DoctorCheck
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import HttpResponse, Reach

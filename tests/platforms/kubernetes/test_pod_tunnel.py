@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from console.cli.doctor import _check_platform
+from console.cli.commands.doctor import _check_platform
 from console.faults.kind import InjectionSpec
 from console.model.component import Role
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -213,7 +213,7 @@ async def test_doctor_requires_port_forward_permission_for_tls(
     kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With TLS, all requests use port-forwards, so the missing proxy permission is not reported."""
-    monkeypatch.setattr("console.cli.doctor.load_settings", lambda: build_settings(pki))
+    monkeypatch.setattr("console.cli.commands.doctor.load_settings", lambda: build_settings(pki))
     kube.denied.update({"get pods/proxy", "get pods/portforward", "create pods/portforward"})
     (missing,) = [check for check in await _check_platform(ADDRESS) if check.name == "rights"]
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy

@@ -24,8 +24,8 @@ import psutil
 import pytest
 import yaml
 
-from console.faults import revert_procedure
 from console.faults.platform import LabSelector, load_platform
+from console.faults.revert import revert_procedure
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 from console.monitor.observe.clock import Clock
 from console.session.factory import open_on_lab

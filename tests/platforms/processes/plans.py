@@ -7,7 +7,7 @@ import uuid
 
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
-from console.platforms.processes.local import LocalLab
+from console.platforms.processes.local.lab import LocalLab
 
 
 async def plan_fault(lab: LocalLab, word: str, **params: float) -> dict:

@@ -18,8 +18,8 @@ import psutil
 import pytest
 
 from console.platforms.processes import log_files
-from console.platforms.processes.discovery import identify_process
-from console.platforms.processes.process_watch import ExitStatus, OomCounter, ProcessWatch
+from console.platforms.processes.local.discovery import identify_process
+from console.platforms.processes.local.process_watch import ExitStatus, OomCounter, ProcessWatch
 from console.platforms.processes.shell import Shell
 from console.session.live import Session
 from tests.tikv.crash_logs import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS

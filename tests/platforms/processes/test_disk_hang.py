@@ -17,8 +17,8 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
-from console.platforms.processes import host_fault
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.faults import host_fault
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import MockServers, inject, open_console, revert, wait_until

@@ -20,8 +20,10 @@ from console.model.health.component_health import evaluate_components, evaluate_
 from console.model.health.health_problems import list_notes
 from console.model.platform import OpenError
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.platforms.processes import discovery, local, membership
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes import membership
+from console.platforms.processes.local import discovery
+from console.platforms.processes.local import lab as local
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.platforms.processes.ports import locate_instance
 from console.tikv.tls import NO_TLS
 from console.util.structs import replace

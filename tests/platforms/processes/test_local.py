@@ -21,10 +21,10 @@ import pytest
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
-from console.platforms.processes import discovery
 from console.platforms.processes.lab import get_cluster_folder
-from console.platforms.processes.local import LocalLab
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.local import discovery
+from console.platforms.processes.local.lab import LocalLab
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until

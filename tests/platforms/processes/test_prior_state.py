@@ -24,9 +24,9 @@ from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.platforms.processes import host_fault
-from console.platforms.processes.control_groups import MOUNT
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.faults import host_fault
+from console.platforms.processes.faults.control_groups import MOUNT
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.platforms.processes.shell import Shell
 from console.storage.leases import is_process_running
 from console.tikv.tls import NO_TLS

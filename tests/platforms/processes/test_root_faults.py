@@ -21,8 +21,8 @@ import pytest
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
-from console.platforms.processes import host_fault, network
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.faults import host_fault, network
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
 from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until

@@ -38,14 +38,14 @@ from console.faults.scratch.record import (
 )
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.platforms.processes import scratch_programs
-from console.platforms.processes.scratch_host import ProcessScratchHost
-from console.platforms.processes.scratch_lab import ScratchLab
-from console.platforms.processes.scratch_programs import build_command, get_data_folder
-from console.platforms.processes.startup_monitor import MONITOR_NAME
+from console.platforms.processes.scratch import scratch_programs
+from console.platforms.processes.scratch.scratch_host import ProcessScratchHost
+from console.platforms.processes.scratch.scratch_lab import ScratchLab
+from console.platforms.processes.scratch.scratch_programs import build_command, get_data_folder
+from console.platforms.processes.scratch.startup_monitor import MONITOR_NAME
 from console.session import scratch_labs
 from console.session.live import Session
 from console.settings import get_state_dir

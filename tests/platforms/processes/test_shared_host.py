@@ -21,10 +21,10 @@ import pytest
 from console.cli.main import run
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
-from console.platforms.processes import process_settings
 from console.platforms.processes.lab import get_cluster_folder
-from console.platforms.processes.local import LocalLab
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.local import process_settings
+from console.platforms.processes.local.lab import LocalLab
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
 

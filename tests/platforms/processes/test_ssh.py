@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from console.model.platform import PlatformError
-from console.platforms.processes.host_fault import check_need
+from console.platforms.processes.faults.host_fault import check_need
 from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, Shell
-from console.platforms.processes.ssh import MAX_SESSIONS, SshShell
+from console.platforms.processes.tiup.ssh import MAX_SESSIONS, SshShell
 from console.util.revert_priority import prioritize_revert
 from tests.support.ports import reserve_port
 

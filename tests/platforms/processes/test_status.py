@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from click.testing import CliRunner
 
-from console.cli import status
-from console.platforms.processes import tiup
+from console.cli.commands import status
+from console.platforms.processes.tiup import lab as tiup
 
 from .conftest import HOST_ADDRESSES
 

@@ -24,8 +24,8 @@ from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.platforms.processes import control_groups, limits
-from console.platforms.processes.local_choice import find_local_lab
+from console.platforms.processes.faults import control_groups, limits
+from console.platforms.processes.local.local_choice import find_local_lab
 from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
 

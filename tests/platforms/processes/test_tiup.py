@@ -29,9 +29,11 @@ from console.model.health.component_health import evaluate_store
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError
 from console.model.vocabulary import Symptom
-from console.platforms.processes import membership, platform, tiup, units
-from console.platforms.processes.inventory import Inventory
-from console.platforms.processes.topology import find_cluster_folder, read_topology
+from console.platforms.processes import membership, platform
+from console.platforms.processes.tiup import lab as tiup
+from console.platforms.processes.tiup import units
+from console.platforms.processes.tiup.inventory import Inventory
+from console.platforms.processes.tiup.topology import find_cluster_folder, read_topology
 from console.settings import Settings
 from console.tikv.tls import TlsError
 from tests.support.ports import reserve_port
@@ -245,7 +247,8 @@ def test_exiting_process_reports_no_limits(
 
 
 def test_ssh_directory_is_removed_when_console_is_killed() -> None:
-    program = "from console.platforms.processes import ssh; print(ssh._make_temporary_folder()[0], flush=True); input()"
+    program = "from console.platforms.processes.tiup import ssh\n"
+    program += "print(ssh._make_temporary_folder()[0], flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as console:
         folder = Path(console.stdout.readline().decode().strip())
         assert folder.is_dir()

@@ -12,7 +12,7 @@ import pytest
 
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.monitor.diagnose.llm.model_client import ModelSettings
 from console.sim.evaluate import model_diagnosis
 from console.sim.evaluate.eval_case import build_case, build_control

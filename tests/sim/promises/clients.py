@@ -11,7 +11,7 @@ from functools import partial
 
 from console.model.platform import PlatformError
 from console.session import factory
-from console.session.own_reads import ReadingSupervisor
+from console.session.clients.own_reads import ReadingSupervisor
 from console.session.simulation import world_clients
 from console.sim.physics.kernel.event_queue import run_on_event_loop
 from console.sim.physics.pd.member import CLIENT_PORT

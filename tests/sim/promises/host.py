@@ -26,7 +26,8 @@ from types import SimpleNamespace
 
 from console.cli import common
 from console.cli.main import cli
-from console.faults import watchdog, watchdog_process
+from console.faults import watchdog
+from console.faults.revert import watchdog_process
 from console.monitor.observe.host_pressure import HostSource
 from console.session import factory, lab_opening, offline_check
 from console.sim.physics.world import World

@@ -17,7 +17,7 @@ from console.faults.kind import Check, FaultKind, InjectionSpec, build_undo, che
 from console.faults.lab import Lab
 from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import DEFAULT_PLATFORM, PlatformError, import_platform
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.sim.evaluate.engine_view import read_container_facts

@@ -13,7 +13,7 @@ import pytest
 from console.cli.main import run
 from console.extras.assessment.trial import CHECKED_APART
 from console.model.exit_codes import ExitCode
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.monitor.diagnose.signatures import load_signatures
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios

@@ -3,8 +3,8 @@
 import pytest
 
 from console.model.application import ProbeErrorKind
-from console.model.checklist import ScenarioChart
 from console.model.impact_periods import Source
+from console.model.results.checklist import ScenarioChart
 from console.monitor.impact.impact_text import label_period
 from console.suites.app.document import build_row
 from console.suites.app.result import FaultTrial, Survival

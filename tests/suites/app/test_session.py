@@ -17,9 +17,9 @@ from console.demo.tape.virtual_session import open_virtual_session, play_demo, r
 from console.model.application import ProbeResult
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
-from console.model.fault_record import align_periods
+from console.model.injections.fault_record import align_periods
 from console.monitor.impact.cluster_status import build_cluster_status
-from console.session.application_controller import NotReadyError
+from console.session.clients.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication
 from console.suites.app.result import Survival

@@ -16,10 +16,10 @@ from random import Random
 import pytest
 
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, Period, ProbeErrorKind
+from console.model.clients.reads import READER, ROUND_KIND
 from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
 from console.model.observation import Observation
-from console.model.reads import READER, ROUND_KIND
-from console.model.sql_activity import SqlDriver
+from console.model.sql.sql_activity import SqlDriver
 from console.monitor.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
 from console.monitor.state.fold import fold_all
 from console.suites.app.advice import list_advice

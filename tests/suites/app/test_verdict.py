@@ -25,11 +25,11 @@ from console.model.application import (
     ProbeErrorKind,
     Verification,
 )
+from console.model.clients.reads import READER, ROUND_KIND
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
-from console.model.reads import READER, ROUND_KIND
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.lag import describe_lag, measure_lag
 from console.monitor.state.fold import fold, fold_all

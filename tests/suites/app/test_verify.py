@@ -19,9 +19,9 @@ from console.experiments.runs.harness import RunHarness
 from console.model.application import ProbeOutcome, ProbeResult
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
-from console.model.tasks import Task
+from console.model.session.tasks import Task
 from console.model.view import View
-from console.session.application_controller import NotReadyError
+from console.session.clients.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.suites.app.document import add_result, build_row

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from console.faults.process import PROBABLY_KILLED
+from console.faults.cross_platform.process import PROBABLY_KILLED
 from console.model.fault import Injection, Target
 from console.monitor.impact.recovery import Bounds
 from console.suites.cluster.hung_requests import RequestWaits

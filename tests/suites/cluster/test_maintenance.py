@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.cli import cluster
+from console.cli.commands import cluster
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.suites.cluster import maintenance

@@ -6,7 +6,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from console.cli.cluster_result import to_data
+from console.cli.output.cluster_result import to_data
 from console.model.application import Period
 from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode

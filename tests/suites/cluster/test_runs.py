@@ -13,13 +13,13 @@ from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
 from console.model.consistency import CheckRequest
-from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.refusal_code import RefusalCode
-from console.model.session_api import RefusedError
-from console.session.check_controller import CheckController
+from console.model.servers.election_settings import RaftSettings
+from console.model.session.session_api import RefusedError
+from console.session.clients.check_controller import CheckController
 from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.suites.cluster.plan import plan_test

@@ -16,18 +16,19 @@ from unittest import mock
 
 import pytest
 
-from console.cli import app, tune
-from console.cli import experiment as experiment_command
+from console.cli.commands import app
+from console.cli.commands.experiments import experiment as experiment_command
+from console.cli.commands.experiments import tune
 from console.cli.common import CommandError
 from console.cli.main import run
 from console.demo.tape.virtual_session import open_virtual_session
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.consistency import Verdict
 from console.model.crash import Crash, CrashLog
-from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Step
-from console.model.session_api import RefusedError
+from console.model.servers.election_settings import RaftSettings
+from console.model.session.session_api import RefusedError
 from console.monitor.observe.supervised_source import run_concurrently
 from console.session.live import Session
 from console.session.options import Options

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.model.component import Role
-from console.model.election_advice import ElectionSettings
-from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
-from console.model.tasks import Task
+from console.model.servers.election_advice import ElectionSettings
+from console.model.servers.election_settings import RaftSettings
+from console.model.session.tasks import Task
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.storage import runs

@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from console.model.election_advice import ElectionSettings
+from console.model.servers.election_advice import ElectionSettings
 from console.reports.run_comparison import MIN_RUNS
 from console.reports.significance import calculate_t_tail, is_beyond_noise
 from console.storage.runs import StoredRun

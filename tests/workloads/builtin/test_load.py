@@ -21,7 +21,7 @@ from console.demo.tape import virtual_session
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.run_load import needs_builtin_load, start_builtin_load
-from console.model.builtin_load import RECORDS, LoadRequest, parse_load_request
+from console.model.clients.builtin_load import RECORDS, LoadRequest, parse_load_request
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import BUILTIN_LOAD, DOCKER, Observation
 from console.monitor.state.fold import fold_all

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.builtin_load import RECORDS, LoadRequest
+from console.model.clients.builtin_load import RECORDS, LoadRequest
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.session.factory import open_session
 from console.session.options import Options

@@ -9,7 +9,7 @@ from functools import partial
 from console.faults.kind import InjectionSpec
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.session.simulation.world_lab import WorldLab
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

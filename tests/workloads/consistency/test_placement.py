@@ -12,7 +12,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.experiments.runs.harness import RunHarness
 from console.model.consistency import CheckRequest, StoreRoles
 from console.model.fault import InjectionState
-from console.model.placement import PlacedStore, Placement
+from console.model.servers.placement import PlacedStore, Placement
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.suites.cluster.plan import plan_test
 from console.suites.cluster.results import ClusterReport

@@ -31,7 +31,7 @@ from console.model.consistency import (
     Verdict,
 )
 from console.model.fault import InjectionRequest, Refusal
-from console.model.session_api import RefusedError
+from console.model.session.session_api import RefusedError
 from console.model.vocabulary import FaultType
 from console.session.live import Session
 from console.session.simulation.world_clients import WorldRawClient, WorldRecorder

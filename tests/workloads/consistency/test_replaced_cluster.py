@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import asdict
 
 from console.demo.tape.virtual_session import run_in_virtual_time
-from console.model.builtin_load import LoadPhase
+from console.model.clients.builtin_load import LoadPhase
 from console.model.consistency import OperationOutcome, Verdict
 from console.session.simulation.world_clients import WorldLoad, WorldRawClient, WorldRecorder
 from console.session.simulation.world_lab import WorldLab

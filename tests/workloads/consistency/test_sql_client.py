@@ -19,7 +19,7 @@ import pytest
 from msgspec.structs import asdict
 
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, get_world_lab, open_virtual_session
-from console.model.builtin_load import BuiltinLoadState, LoadRequest
+from console.model.clients.builtin_load import BuiltinLoadState, LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckState, Model, OperationOutcome, Verdict, format_database
 from console.model.platform import PlatformError

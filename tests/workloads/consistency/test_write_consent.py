@@ -21,12 +21,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.faults.write_consent import Writer, request_consent
-from console.model.builtin_load import LoadRequest
+from console.faults.safety.write_consent import Writer, request_consent
+from console.model.clients.builtin_load import LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckRequest
 from console.model.exit_codes import ExitCode
-from console.session.application_controller import NotReadyError
+from console.session.clients.application_controller import NotReadyError
 from console.session.live import Session
 from console.session.simulation.world_clients import WorldRawClient
 from console.session.simulation.world_lab import WorldLab
@@ -227,7 +227,7 @@ def test_an_app_is_refused_in_a_lab_with_old_boundaries(boundary: bytes, is_refu
         await asyncio.sleep(2)
         session.application._sources.pd = lab.pd
         # The rule applies only to scratch labs, and any record marks the cluster as one.
-        with mock.patch("console.session.application_controller.read_record"):
+        with mock.patch("console.session.clients.application_controller.read_record"):
             try:
                 await session.application.start_anew()
             except NotReadyError as error:

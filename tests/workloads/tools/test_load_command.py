@@ -7,7 +7,7 @@ import shlex
 import pytest
 
 from console.cli.common import CommandError
-from console.cli.load_option import add_load_command
+from console.cli.options.load_option import add_load_command
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
 from console.util.secrets import redact_secrets

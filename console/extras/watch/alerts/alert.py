@@ -9,8 +9,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from console.model.diagnosis import SEVERITIES
-from console.model.incident import Incident
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.settings import AlertRoute
 from console.util.input.secret_reference import MissingSecretError, resolve_secret

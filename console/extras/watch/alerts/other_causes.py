@@ -18,13 +18,14 @@ from console.model.health.cluster_level import (
     list_open,
 )
 from console.model.health.health_problems import HealthProblem
-from console.model.incident import Incident
-from console.model.refusal_code import RefusalCode
-from console.model.ticket import Ticket, TicketState
+from console.model.incidents.incident import Incident
+from console.model.incidents.ticket import Ticket, TicketState
+from console.model.injections.refusal_code import RefusalCode
 from console.settings import AlertRoute
-from console.storage import Database, StorageError, audit, tickets
-from console.storage.audit import AuditRow
-from console.storage.audit_rows import JOB_ACTION, parse_data
+from console.storage import Database, StorageError, tickets
+from console.storage.audit_log import audit
+from console.storage.audit_log.audit import AuditRow
+from console.storage.audit_log.audit_rows import JOB_ACTION, parse_data
 from console.util.safe_output import clean_line
 
 from .alert import Alert, Phase, build_text, should_send

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 
-from console.model.cluster_parts import describe_parts
 from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import Diagnosis, DiagnosisStatus
 from console.model.health.cluster_level import list_open, list_reasons
 from console.model.health.component_health import evaluate_components
 from console.model.health.health_problems import list_notes
-from console.model.incident import Incident
-from console.model.listed_rows import FoundIn, SearchResult
-from console.model.session_api import UnavailableError
-from console.model.ticket import Ticket, TicketState
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisStatus
+from console.model.incidents.incident import Incident
+from console.model.incidents.ticket import Ticket, TicketState
+from console.model.servers.cluster_parts import describe_parts
+from console.model.session.listed_rows import FoundIn, SearchResult
+from console.model.session.session_api import UnavailableError
 from console.model.view import View
 from console.settings import NO_APPLICATION
 from console.util.quantity import parse_size

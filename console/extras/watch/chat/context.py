@@ -8,7 +8,7 @@ from typing import Protocol
 
 from msgspec import Struct, field
 
-from console.model.session_api import SessionApi
+from console.model.session.session_api import SessionApi
 from console.model.view import View
 
 MAX_IMMEDIATE_S = 2.0

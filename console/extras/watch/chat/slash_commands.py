@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from msgspec import Struct
 
-from console.model.ticket import TicketAct
+from console.model.incidents.ticket import TicketAct
 from console.util.formatting import find_nearest
 from console.util.safe_output import clean_block, clean_line
 

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from console.session.tickets import draft_postmortem
+from console.session.history.tickets import draft_postmortem
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database
-from console.storage.audit import append
+from console.storage.audit_log.audit import append
 from console.storage.tickets import ISSUE_ENTRY, list_entries, record_issue
 from console.util.http.web_api import ApiError, call_api
 from console.util.input import caps

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import FileKind, UnsupportedFileError, review_file
-from console.model.diagnosis import AttachedFile
+from console.model.incidents.diagnosis import AttachedFile
 from console.settings import GitHubSettings
 from console.util.finite_number import parse_int
 from console.util.http.web_api import ApiError

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from typing import Any
 
-from console.model.session_events import RepositoryEvent
+from console.model.session.session_events import RepositoryEvent
 from console.util.formatting import pluralize
 from console.util.http.signed_request import ForbiddenError, Reply, check_hmac, lower_header_names
 from console.util.input import caps, json_text

@@ -13,7 +13,7 @@ from msgspec import Struct
 from console.model.cluster import Cluster, InstanceStats, StoreMetrics
 from console.model.component import Role
 from console.model.consistency import CheckPhase
-from console.model.incident import Finding
+from console.model.incidents.incident import Finding
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger

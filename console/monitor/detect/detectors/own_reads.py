@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
+from console.model.clients.reads import ReadRound
 from console.model.cluster import Cluster
-from console.model.reads import ReadRound
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline
 from console.monitor.detect.ledger import Detector, Ledger, Samples

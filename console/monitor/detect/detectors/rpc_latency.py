@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from console.model.cluster import Cluster
-from console.model.sql_evidence import SqlMetric, SqlRates
+from console.model.sql.sql_evidence import SqlMetric, SqlRates
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger
 

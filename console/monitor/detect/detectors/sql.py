@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 
 from console.model.cluster import Cluster
-from console.model.sql_causes import ErrorGroup
-from console.model.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
+from console.model.sql.sql_causes import ErrorGroup
+from console.model.sql.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
 from console.model.vocabulary import Symptom
 from console.monitor.detect import sql_rules as rules
 from console.monitor.detect.ledger import Detector, Ledger

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.incidents.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.platform import load_traits
-from console.model.sql_causes import Layer
+from console.model.sql.sql_causes import Layer
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.commands import fill_commands
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures

@@ -14,16 +14,16 @@ from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
 
+from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.cluster import Cluster, Probe, format_source
 from console.model.component import Role, natural_sort_key
-from console.model.election_settings import read_pd_settings, read_raft_settings
 from console.model.health.membership import list_components, list_plain_servers
 from console.model.impact_periods import Source
-from console.model.impact_summary import NO_MEASUREMENT, ImpactSummary
-from console.model.incident import Incident
-from console.model.locations import map_zones
+from console.model.incidents.incident import Incident
 from console.model.observation import Reach
-from console.model.sql_causes import Layer
+from console.model.servers.election_settings import read_pd_settings, read_raft_settings
+from console.model.servers.locations import map_zones
+from console.model.sql.sql_causes import Layer
 from console.monitor.diagnose.commands import KnownComponent, find_component
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
 from console.monitor.impact.impact_text import describe_impact

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import Struct, field
 
-from console.model.diagnosis import Diagnosis
+from console.model.incidents.diagnosis import Diagnosis
 from console.util.safe_output import clean_block, clean_line, clean_structure
 
 MAX_TEXT_LENGTH = 64_000  # characters per message; about four times the 4,000-token limit

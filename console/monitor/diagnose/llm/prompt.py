@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from console.model.diagnosis import SEVERITIES
 from console.model.fault import Fault
-from console.model.fault_catalogue import DIAGNOSIS_WORDS
-from console.model.sql_causes import SqlCause
+from console.model.fault_types import DIAGNOSIS_WORDS
+from console.model.incidents.diagnosis import SEVERITIES
+from console.model.sql.sql_causes import SqlCause
 from console.model.vocabulary import FaultType
 
 from .bundle import COMPONENT_GROUPS, Bundle

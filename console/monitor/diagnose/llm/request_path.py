@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from console.model.cluster import Cluster
-from console.model.database_time import choose_baseline
-from console.model.error_codes import describe_code, describe_error_codes, sum_error_codes
-from console.model.sql_evidence import SqlInspection, SqlMetric, SqlRates
+from console.model.sql.database_time import choose_baseline
+from console.model.sql.error_codes import describe_code, describe_error_codes, sum_error_codes
+from console.model.sql.sql_evidence import SqlInspection, SqlMetric, SqlRates
 from console.monitor.impact.sql_text import describe_database_time, find_waits
 
 MAX_ROWS = 3  # per list, so that SQL evidence leaves room for the rest of the bundle

@@ -8,8 +8,10 @@ from typing import NamedTuple
 
 from console.model.cluster import Cluster
 from console.model.component import Role, format_names
-from console.model.cpu_saturation import find_saturated_servers
-from console.model.database_time import (
+from console.model.health.membership import list_components
+from console.model.incidents.incident import Incident
+from console.model.sql.cpu_saturation import find_saturated_servers
+from console.model.sql.database_time import (
     LARGE_RISE,
     MAX_NORMAL_EXTRA,
     TIFLASH_OR_TIDB,
@@ -20,10 +22,8 @@ from console.model.database_time import (
     measure_latency,
     subtract_baseline,
 )
-from console.model.error_codes import OTHER_CODE, describe_code
-from console.model.health.membership import list_components
-from console.model.incident import Incident
-from console.model.sql_causes import (
+from console.model.sql.error_codes import OTHER_CODE, describe_code
+from console.model.sql.sql_causes import (
     LIMIT_ERRORS,
     LOCK_ERRORS,
     OTHER_ERRORS,
@@ -32,7 +32,7 @@ from console.model.sql_causes import (
     SqlExplanation,
     find_error_group,
 )
-from console.model.sql_evidence import (
+from console.model.sql.sql_evidence import (
     MAX_EVIDENCE_AGE_S,
     PROXY_ERROR_CODE,
     ConnectResult,

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
-from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
-from console.model.impact_summary import ImpactSummary
-from console.model.incident import Incident
-from console.model.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
+from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
+from console.model.incidents.incident import Incident
+from console.model.sql.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA
 from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE

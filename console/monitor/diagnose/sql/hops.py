@@ -8,8 +8,8 @@ from console.model.cluster import Cluster
 from console.model.component import Role, format_names
 from console.model.health.component_health import evaluate_components
 from console.model.health.membership import list_components
-from console.model.sql_causes import Layer
-from console.model.sql_evidence import ConnectResult, SqlRates
+from console.model.sql.sql_causes import Layer
+from console.model.sql.sql_evidence import ConnectResult, SqlRates
 
 ONSET_MARGIN_S = 1.5  # An incident can be dated one scrape too early.
 

@@ -10,8 +10,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from console.model.component import SERVER_ROLES, Role
-from console.model.domains import select_site_labels
-from console.model.failure_domains import SITE_LABELS
+from console.model.servers.domains import select_site_labels
+from console.model.servers.failure_domains import SITE_LABELS
 from console.monitor.observe.instance_facts import ZONE_LABEL, InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, NoEffectError, build_undo
 from console.faults.pd import admin as pd_admin
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

@@ -15,8 +15,8 @@ from typing import Any, NotRequired
 
 from msgspec import Struct
 
-from console.faults import helper_owner
 from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
+from console.faults.other_users import helper_owner
 from console.model.fault import Availability
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

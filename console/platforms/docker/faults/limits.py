@@ -17,9 +17,9 @@ from console.faults.kind import (
     find_lost_effect,
     require_instance,
 )
-from console.faults.prior_state import require_lower_limit, require_restartable
+from console.faults.safety.prior_state import require_lower_limit, require_restartable
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError

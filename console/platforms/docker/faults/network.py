@@ -17,7 +17,7 @@ from console.faults.kind import (
     find_lost_effect,
     require_instance,
 )
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from console.faults import helper_owner
+from console.faults.other_users import helper_owner
 from console.faults.platform import Orphan, Sweep
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts

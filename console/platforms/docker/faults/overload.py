@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, find_lost_effect
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

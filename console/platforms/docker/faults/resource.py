@@ -19,10 +19,10 @@ from console.faults.kind import (
     check_running,
     find_restart,
 )
-from console.faults.prior_state import parse_write_limit, require_lower_limit
+from console.faults.safety.prior_state import parse_write_limit, require_lower_limit
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
-from console.model.fault_catalogue.resource import MIN_FREE_MB
+from console.model.fault_types import FAULTS
+from console.model.fault_types.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

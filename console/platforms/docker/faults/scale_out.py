@@ -8,10 +8,17 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, NotRequired, cast
 
+from console.faults.cross_platform.scale_out import (
+    JoinUndo,
+    ScaleOut,
+    StoreIdentity,
+    has_label,
+    plan_join,
+    take_out_store,
+)
 from console.faults.kind import InjectionSpec
-from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

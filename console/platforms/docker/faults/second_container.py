@@ -11,7 +11,7 @@ from typing import Any
 from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
 from console.model.cluster import EMPTY_MAPPING
 from console.model.component import Role
-from console.model.lab_sizing import IDLE_STORE_BYTES, STORE_LIMIT_BYTES, estimate_lab_memory
+from console.model.labs.lab_sizing import IDLE_STORE_BYTES, STORE_LIMIT_BYTES, estimate_lab_memory
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import is_ip_address

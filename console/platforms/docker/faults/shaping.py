@@ -29,7 +29,7 @@ from console.faults.kind import (
 )
 from console.model.cluster import Cluster
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError

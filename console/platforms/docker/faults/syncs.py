@@ -5,9 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import ClassVar
 
-from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, build_undo, check_running, find_restart
-from console.faults.prior_state import require_restartable
-from console.faults.self_end import (
+from console.faults.cross_platform.self_end import (
     SelfEndPlan,
     SelfEndUndo,
     describe_ended,
@@ -16,8 +14,10 @@ from console.faults.self_end import (
     plan_end_at_next_sync,
     plan_end_over_hung_disk,
 )
+from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, build_undo, check_running, find_restart
+from console.faults.safety.prior_state import require_restartable
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts

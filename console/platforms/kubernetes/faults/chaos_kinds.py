@@ -19,8 +19,8 @@ from console.faults.kind import (
 )
 from console.model.component import SERVER_ROLES, Role
 from console.model.fault import Availability
-from console.model.fault_catalogue import FAULTS
-from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
+from console.model.fault_types import FAULTS
+from console.model.fault_types.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts

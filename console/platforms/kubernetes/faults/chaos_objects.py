@@ -14,9 +14,9 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
-from console.faults.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.faults.kind import NotConfirmedError
 from console.faults.lab import Lab
+from console.faults.other_users.helper_owner import build_owner_labels, is_owned_elsewhere
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import HELPER_LABEL
 from console.platforms.kubernetes.namespace import KubePods

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 
 from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType

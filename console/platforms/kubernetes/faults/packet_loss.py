@@ -10,7 +10,7 @@ from typing import Any
 
 from console.faults.kind import Check, InjectionSpec
 from console.faults.store_status import finish_all
-from console.model.fault_catalogue import FAULTS
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts

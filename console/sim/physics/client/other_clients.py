@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from console.model.ycsb_keys import build_key
+from console.model.clients.ycsb_keys import build_key
 from console.sim.physics.store.raft import Raft
 
 BASE_LATENCY_S = 0.95e-3  # baseline latency per operation, measured with 8 threads in tests/records/

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypeVar, TypeVarTuple
 
 from msgspec import Struct
 
-from console.model.election_settings import PdSettings, RaftSettings
+from console.model.servers.election_settings import PdSettings, RaftSettings
 
 from .event_queue import Action, SimTimeline
 from .noise import CpuShortage, RandomStreams

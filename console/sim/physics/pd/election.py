@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from console.model.election_settings import PdSettings
+from console.model.servers.election_settings import PdSettings
 from console.sim.physics.kernel.event_queue import SimTimer
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import ConnectionState, Fabric

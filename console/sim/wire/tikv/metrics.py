@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from msgspec.structs import astuple
 
-from console.model.election_settings import RAFT_FIGURES
+from console.model.servers.election_settings import RAFT_FIGURES
 from console.sim.physics.store.numbers import DurationHistogram
 from console.sim.physics.store.statistics import RTT_BOUNDS_S
 from console.sim.physics.store.store import StoreNode

@@ -21,8 +21,8 @@ from console.extras.watch.alerts.delivery import DeliveryError
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.extras.watch.alerts.router import AlertRouter
-from console.model.diagnosis import Diagnosis
-from console.model.incident import DetectionSource, Finding, Incident
+from console.model.incidents.diagnosis import Diagnosis
+from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.settings import AlertRoute

@@ -14,7 +14,7 @@ from console.extras.watch.alerts.other_causes import Escalation
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.extras.watch.alerts.router import AlertRouter
-from console.model.ticket import TicketAct
+from console.model.incidents.ticket import TicketAct
 from console.settings import AlertRoute
 from console.storage import Database, tickets
 

@@ -14,7 +14,7 @@ import pytest
 from console.extras.watch.github.pull_review import COMMENT_MARK, PullRequest, find_pull_request, review_pull_request
 from console.extras.watch.repository_hook import build_webhook
 from console.settings import GitHubSettings
-from console.storage import audit
+from console.storage.audit_log import audit
 from console.storage.database import open_database
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 

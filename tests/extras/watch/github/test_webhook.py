@@ -17,7 +17,7 @@ import pytest
 from console.extras.watch.github.pull_review import PullRequest
 from console.extras.watch.github.webhook import Webhook, parse_event
 from console.extras.watch.repository_hook import PullReviews, build_webhook
-from console.model.session_events import RepositoryEvent
+from console.model.session.session_events import RepositoryEvent
 from console.settings import GitHubSettings
 from console.storage import watch_news
 from console.storage.database import open_database

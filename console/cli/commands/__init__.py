@@ -1,0 +1,1 @@
+"""The commands. `cli/main.py` maps each name to its module."""

@@ -1,0 +1,142 @@
+"""The `audit` command, which lists, searches, exports and verifies the tamper-evident audit log."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+import click
+from msgspec import to_builtins
+
+from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
+from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.model.exit_codes import ExitCode
+from console.storage.audit_log import audit as log
+from console.storage.audit_log.audit import AuditRow, read_rows
+from console.storage.audit_log.audit_rows import find_related, format_brief, parse_data
+from console.util.formatting import format_utc_second
+from console.util.own_process import describe_operator
+
+_last = click.option("--last", type=WholeNumber(1, 100_000), default=30, help="Maximum number of rows.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+
+
+@click.group(cls=CommandGroup)
+def audit() -> None:
+    """Read the audit log. It records every intent, refusal, injection, revert, operator action, workload change, note,
+    ticket and model call.
+    """
+
+
+@audit.command("verify")
+@_json
+def verify_log(as_json: bool) -> int:
+    """Verify audit log integrity. Exit 0 if intact, 1 if a row was modified, forged, moved or removed."""
+    check = run_async(query_database(log.verify))
+    if as_json:
+        emit_json({"rows": check.rows, "intact": check.fault is None, "fault": check.fault, "unsealed": check.unsealed})
+    else:
+        if check.fault is not None:
+            result = f"BROKEN: {check.fault}"
+        elif check.unsealed:
+            result = f"verified: none changed or removed ({check.unsealed} older than the key)"
+        else:
+            result = "verified: none changed or removed"
+        noun = "row" if check.rows == 1 else "rows"
+        click.echo(f"{check.rows} {noun}, {result}")
+    return ExitCode.OK if check.fault is None else ExitCode.CHECK_FAILED
+
+
+@audit.command("list")
+@_last
+@click.option("--action", metavar="WORD", help="Filter by action: inject, refused, revert, arm, load, note ...")
+@_json
+def list_rows(last: int, action: str | None, as_json: bool) -> int:
+    """List the newest rows."""
+    if action is None:
+        rows = run_async(_read_rows(last))
+    else:
+        rows = [row for row in run_async(_read_rows()) if row.action == action]
+    return _print_rows(rows[-last:], as_json)
+
+
+@audit.command("show")
+@click.argument("row", type=WholeNumber(1), required=False)
+@_last
+@_json
+def show_row(row: int | None, last: int, as_json: bool) -> int:
+    """Show a ROW and all rows for the same intent or injection. Without ROW, list the newest rows."""
+    if row is None:
+        return _print_rows(run_async(_read_rows(last)), as_json)
+    rows = run_async(_read_rows())
+    selected = _find_row(rows, row)
+    related_rows = find_related(selected, rows)
+    if as_json:
+        emit_json({**_to_data(selected), "with_it": [_to_data(r) for r in related_rows]})
+        return ExitCode.OK
+    click.echo(f"{selected.seq}  {format_utc_second(selected.at_wall)}Z  {selected.action}  by {selected.actor}")
+    click.echo(json.dumps(parse_data(selected), indent=2))
+    if related_rows:
+        click.echo("\nrelated rows:")
+        _print_rows(related_rows, as_json=False)
+    return ExitCode.OK
+
+
+def _find_row(rows: Sequence[AuditRow], seq: int) -> AuditRow:
+    for row in rows:
+        if row.seq == seq:
+            return row
+    raise CommandError(f"row {seq} not found (the log has {len(rows)})", ExitCode.USAGE)
+
+
+@audit.command("search")
+@click.argument("words", nargs=-1, required=True)
+@_last
+@_json
+def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
+    """List the newest rows that contain all WORDS, such as a name, ID, correlation ID or action."""
+    lowercase_words = [word.lower() for word in words]
+    matching_rows = []
+    for row in run_async(_read_rows()):
+        text = f"{row.actor} {row.action} {row.data}".lower()
+        if all(word in text for word in lowercase_words):
+            matching_rows.append(row)
+    return _print_rows(matching_rows[-last:], as_json)
+
+
+@audit.command("export")
+def export_log() -> int:
+    """Export the log with all hashes as JSON lines, for off-host storage."""
+    for row in run_async(_read_rows()):
+        click.echo(json.dumps(to_builtins(row), ensure_ascii=True))
+    return ExitCode.OK
+
+
+@audit.command("accept")
+@click.argument("reason", nargs=-1, required=True)
+def accept_loss(reason: tuple[str, ...]) -> int:
+    """Accept audit log damage after reviewing it. Keeps the remaining rows and records the damage and your REASON in
+    a new row. The key and anchor files are renamed, not deleted."""
+    check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
+    click.echo("the audit log is intact" if check.fault is None else f"accepted: {check.fault}")
+    return ExitCode.OK
+
+
+def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
+    if as_json:
+        emit_json([{"seq": r.seq, "at": r.at_wall, "actor": r.actor, "action": r.action, "data": r.data} for r in rows])
+    else:
+        print_table(
+            [(r.seq, f"{format_utc_second(r.at_wall)}Z", r.actor, r.action, format_brief(r)) for r in rows],
+            ("seq", "at", "actor", "action", "data"),
+        )
+    return ExitCode.OK
+
+
+def _to_data(row: AuditRow) -> dict[str, Any]:
+    return {**to_builtins(row), "data": parse_data(row)}
+
+
+async def _read_rows(newest: int | None = None) -> list[AuditRow]:
+    return await query_database(lambda db: read_rows(db, newest))

@@ -1,0 +1,1 @@
+"""What commands print or write: help, progress, results and report files."""

@@ -1,0 +1,1 @@
+"""The phases of a run, which `protocol.py` runs in order."""

@@ -1,0 +1,1 @@
+"""Shares active faults with the consoles of other users and data directories."""

@@ -1,0 +1,1 @@
+"""Predicts what a fault will do, for its preview."""

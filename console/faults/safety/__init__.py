@@ -1,0 +1,1 @@
+"""The guard, and the other checks that can refuse a fault or a write."""

@@ -1,0 +1,1 @@
+"""The measurements of workloads and probes, and the client impact that they show."""

@@ -1,0 +1,1 @@
+"""Findings, incidents, diagnoses and tickets."""

@@ -1,0 +1,1 @@
+"""The records, refusals and abort conditions of injections."""

@@ -1,0 +1,1 @@
+"""The size, readiness and leftovers of a lab."""

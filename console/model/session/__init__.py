@@ -1,0 +1,1 @@
+"""The interface between a session and the UI."""

@@ -1,0 +1,1 @@
+"""What the console knows about TiDB and the SQL path."""

@@ -1,0 +1,1 @@
+"""Reads from each region and requests timestamps, as a client would."""

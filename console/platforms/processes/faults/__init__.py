@@ -1,0 +1,1 @@
+"""The faults that act on a process or its host."""

@@ -1,0 +1,1 @@
+"""Clusters whose servers are processes on this machine."""

@@ -1,0 +1,1 @@
+"""Scratch labs that run as processes."""

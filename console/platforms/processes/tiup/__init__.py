@@ -1,0 +1,1 @@
+"""`tiup cluster` deployments, whose servers are systemd units on hosts that are reached over SSH."""

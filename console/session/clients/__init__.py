@@ -1,0 +1,1 @@
+"""Starts and stops the workloads, probes and data check of a session."""

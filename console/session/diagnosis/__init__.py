@@ -1,0 +1,1 @@
+"""Decides when and how a session diagnoses an incident, and scores the result."""

@@ -1,0 +1,254 @@
+"""Decides when to diagnose an incident, and whether to use the rules or the model."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from pathlib import Path
+
+from console.model.fault_types import FAULTS
+from console.model.incidents.diagnosis import RULES_AUTHOR, Ambiguity
+from console.model.view import ComponentDetails
+from console.monitor.diagnose.ambiguity import compare_diagnoses
+from console.monitor.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
+from console.monitor.diagnose.llm.message import Chunk, ToolCall
+from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
+from console.monitor.diagnose.llm.prompt import Looker
+from console.monitor.diagnose.pipeline import (
+    DiagnosedIncident,
+    DiagnosisPipeline,
+    can_displace,
+    rank_impact,
+    rank_incident,
+)
+from console.settings import DiagnoseSettings
+from console.util.correlation import use_correlation_id
+from console.util.safe_output import clean_line
+
+from .diagnoser import Diagnoser, save_prompt, save_tool_calls
+
+SETTLE_S = 0.6  # time to collect initial evidence before answering
+MAX_INSPECTION_WAIT_S = 3.0
+LOG_TAIL_LINES = 6
+MAX_RECENT_INCIDENTS = 12  # only this many recent incidents are considered
+MAX_LOG_TAILS = 3  # number of component logs included in the bundle
+LOG = logging.getLogger(__name__)
+
+
+class DiagnosisPolicy:
+    """Decides when an incident is diagnosed, and whether by the rules or by the model.
+
+    Args:
+        fetch_details: Fetches a component's details, including its log tail.
+        prompts: The directory in which model requests are saved.
+        run_tool: Executes the model's tool calls, if the settings allow them.
+        fetch_earlier_tickets: Describes earlier tickets that resemble an incident.
+        audit: Called for every model request.
+        fetch_changes: Lists the repository changes before an incident.
+    """
+
+    def __init__(
+        self,
+        settings: DiagnoseSettings,
+        pipeline: DiagnosisPipeline,
+        diagnoser: Diagnoser,
+        fetch_details: Callable[[str], Awaitable[ComponentDetails]],
+        prompts: Path,
+        run_tool: Looker | None = None,
+        fetch_earlier_tickets: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        audit: Callable[..., Awaitable[None]] | None = None,
+        fetch_changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
+    ) -> None:
+        self._fetch_earlier_tickets = fetch_earlier_tickets
+        self._audit = audit
+        self._fetch_changes = fetch_changes
+        self._auto = settings.auto
+        self._pipeline = pipeline
+        self._diagnoser = diagnoser
+        self._fetch_details = fetch_details
+        self._prompts = prompts
+        self._model = ModelClient(build_model_settings(settings))
+        max_tool_calls = self._model.settings.looks
+        self._run_tool = run_tool if max_tool_calls else None
+        self._note = ""
+        if settings.looks and not max_tool_calls:
+            self._note = "diagnose.looks does not apply to a local model"
+        self._seen_ids: set[str] = set()  # the incidents that have been considered, whether or not they were answered
+        self._requested_id = ""  # the incident that the user last asked about
+        self.has_model = self._model.settings.is_available
+        self._baseline_history = BaselineHistory()
+        self.max_answer_s = self._model.settings.whole_s  # the timeout for a whole model answer
+
+    def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
+        """Diagnose the most severe incident, and keep its rule-based answer up to date. Return the new incidents.
+
+        The diagnosis moves to another incident when a more severe one appears or the current cause ends. First,
+        `can_displace` filters the candidates, so that an unconfirmed incident never replaces a confirmed one. Then
+        `rank_incident` picks the most severe candidate. It is diagnosed if it is new, or if `_should_replace_shown` is
+        true.
+        """
+        recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
+        self._revise_answers(recent)
+        if self._model.settings.is_available and all(each.incident.ended is not None for each in recent):
+            self._baseline_history.add_sample(self._pipeline.cluster)
+        if self._auto == "off":
+            return []
+
+        candidates = self._list_candidates(recent, now)
+        new = [each for each in candidates if each.incident.id not in self._seen_ids]
+        if self._is_model_answering() and not any(self._should_replace_shown(each) for each in new):
+            return []  # they stay new until the model has finished
+        self._seen_ids |= {each.incident.id for each in new}
+        if candidates:
+            open_candidates = [each for each in candidates if each.incident.ended is None]  # These always rank higher.
+            worst = max(reversed(open_candidates or candidates), key=rank_incident)  # The newest incident wins a tie.
+            self._answer_automatically(worst, is_new=worst in new)
+        return new
+
+    def _revise_answers(self, recent: Sequence[DiagnosedIncident]) -> None:
+        for diagnosed in recent:
+            if diagnosed.incident.id in self._seen_ids:
+                self._diagnoser.revise_answer(diagnosed)
+
+    def _list_candidates(self, recent: Sequence[DiagnosedIncident], now: float) -> list[DiagnosedIncident]:
+        """Return the incidents that opened at least `SETTLE_S` ago and are allowed to replace the displayed one."""
+        shown_incident = self._find_shown_incident()
+        settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
+        return [each for each in settled if can_displace(each, shown_incident)]
+
+    def _answer_automatically(self, worst: DiagnosedIncident, *, is_new: bool) -> None:
+        if is_new and self._auto == "model" and self._model.settings.is_available:
+            self._ask_model(worst)
+        elif is_new or self._should_replace_shown(worst):
+            self._diagnoser.answer_by_rules(worst)
+
+    def _find_incident(self, incident_id: str) -> DiagnosedIncident | None:
+        for diagnosed in self._pipeline.diagnosed:
+            if diagnosed.incident.id == incident_id:
+                return diagnosed
+        return None
+
+    def _find_shown_incident(self) -> DiagnosedIncident | None:
+        """Return the incident whose diagnosis is on screen."""
+        run = self._diagnoser.run
+        return None if run is None else self._find_incident(run.incident)
+
+    def _should_replace_shown(self, candidate: DiagnosedIncident) -> bool:
+        """Return whether the candidate's cause is active, and the displayed one has ended or affects clients less.
+
+        A diagnosis that the user requested stays on screen until its cause ends.
+        """
+        shown = self._find_shown_incident()
+        if candidate.incident.cause_ended is not None:
+            return False
+        if shown is None or shown.incident.cause_ended is not None:
+            return True
+        return shown.incident.id != self._requested_id and rank_impact(candidate) > rank_impact(shown)
+
+    def _is_model_answering(self) -> bool:
+        """Return whether a model answer is streaming. Only a new, more urgent incident interrupts it."""
+        run = self._diagnoser.run
+        return self._diagnoser.streaming and run is not None and run.author != RULES_AUTHOR
+
+    def diagnose_now(self, incident: str = "") -> str:
+        """Diagnose an incident, by default the newest open one or else the newest. Return a one-line reply.
+
+        Uses the model if one is configured, and otherwise the rules.
+        """
+        if not self._pipeline.diagnosed:
+            return "no incident to diagnose"
+        diagnosed = self._find_incident(incident)
+        if diagnosed is None:
+            if incident:
+                known_ids = ", ".join(each.incident.id for each in self._pipeline.diagnosed[-8:])
+                return f"unknown incident {clean_line(incident, 40)} (available: {known_ids})"
+            open_incidents = [each for each in self._pipeline.diagnosed if each.incident.ended is None]
+            diagnosed = open_incidents[-1] if open_incidents else self._pipeline.diagnosed[-1]
+
+        self._requested_id = diagnosed.incident.id
+        self._seen_ids.add(diagnosed.incident.id)
+        if self._model.settings.is_available:
+            self._ask_model(diagnosed)
+            return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
+        self._diagnoser.answer_by_rules(diagnosed, f"rule-based: {NO_MODEL_REASON}")
+        return f"rule-based diagnosis of {diagnosed.incident.component} (no model set)"
+
+    def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
+        """Return (incident ID, ambiguity) for the displayed or newest incident, or None.
+
+        A disagreement between the rules and the model takes precedence over one between two rule-based hypotheses.
+        """
+        if not self._pipeline.diagnosed:
+            return None
+        shown_incident = self._find_shown_incident()
+        diagnosed = shown_incident or self._pipeline.diagnosed[-1]
+        ambiguity = diagnosed.diagnosis.ambiguity
+
+        run = self._diagnoser.run
+        model_diagnosis = run.diagnosis if run is not None and run.author != RULES_AUTHOR else None
+        if shown_incident is not None and model_diagnosis is not None:
+            ambiguity = compare_diagnoses(diagnosed.diagnosis, model_diagnosis) or ambiguity
+        return None if ambiguity is None else (diagnosed.incident.id, ambiguity)
+
+    def _ask_model(self, diagnosed: DiagnosedIncident) -> None:
+        with use_correlation_id():
+            self._diagnoser.answer_by_model(
+                diagnosed.incident.id, self._model.settings.model, self._stream_model_answer(diagnosed), self._note
+            )
+
+    async def _stream_model_answer(self, diagnosed: DiagnosedIncident) -> AsyncIterator[Chunk]:
+        tickets = await self._fetch_earlier_tickets(diagnosed) if self._fetch_earlier_tickets is not None else ()
+        changes = await self._fetch_changes(diagnosed) if self._fetch_changes is not None else ()
+        logs = await self._read_log_tails(diagnosed)
+        if diagnosed.diagnosis.sql is not None and diagnosed.incident.cause_ended is None:
+            await self._wait_for_inspection(diagnosed.incident.began)
+        bundle = build_bundle(
+            diagnosed.incident,
+            self._pipeline.cluster,
+            logs,
+            earlier_tickets=tickets,
+            changes=changes,
+            calm=self._baseline_history,
+            impact=diagnosed.impact,
+        )
+        request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
+        await self._save(save_prompt, diagnosed.incident.id, request, bundle)
+        if self._audit is not None:
+            model = self._model.settings.model
+            await self._audit("model", incident=diagnosed.incident.id, model=model, tokens=bundle.tokens)
+
+        tool_calls: list[ToolCall] = []
+        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._run_tool):
+            if isinstance(chunk, ToolCall):
+                tool_calls.append(chunk)
+            yield chunk
+        if tool_calls:
+            await self._save(save_tool_calls, diagnosed.incident.id, tool_calls)
+
+    async def _wait_for_inspection(self, began: float) -> None:
+        """Give a new SQL incident's first inspection time to finish, because a model answer is never revised."""
+        for _ in range(round(MAX_INSPECTION_WAIT_S / SETTLE_S)):
+            inspection = self._pipeline.cluster.sql.inspection
+            if inspection is not None and inspection.t >= began:
+                return
+            await asyncio.sleep(SETTLE_S)
+
+    async def _save(self, save: Callable[..., Path], *parts: object) -> None:
+        try:
+            await asyncio.to_thread(save, self._prompts, *parts)
+        except OSError as error:
+            LOG.warning("failed to save the model request: %s", error)
+
+    async def _read_log_tails(self, diagnosed: DiagnosedIncident) -> tuple[LogTail, ...]:
+        tails = []
+        for name in diagnosed.incident.components[:MAX_LOG_TAILS]:
+            details = await self._fetch_details(name)
+            if details.log:
+                tails.append((name, details.log[-LOG_TAIL_LINES:]))
+        return tuple(tails)
+
+    async def close(self) -> None:
+        """Cancel the running answer and close the model's connection."""
+        await self._diagnoser.close()
+        await self._model.close()

@@ -1,0 +1,1 @@
+"""What a session stores and looks up: recordings, tickets, runs and search results."""

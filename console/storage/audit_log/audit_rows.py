@@ -1,0 +1,120 @@
+"""Queries on the audit log: row data, related rows, action counts, user activity and scheduled job results."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from msgspec import Struct
+
+from console.storage.database import Database
+
+from . import audit
+from .audit import AuditRow
+
+FORGED_ACTION = "forged"
+CONTRADICTIONS_FOUND = "contradictions"
+CONTRADICTIONS_SETTLED = "settled"
+_PERIOD = "FROM audit WHERE at_wall >= ? AND at_wall < ? AND json_valid(data)"
+HOUR_S = 3600
+JOB_ACTION = "scheduled"
+
+
+class AuditCount(NamedTuple):
+    """The number of occurrences of an action at a point in time."""
+
+    at_wall: float  # Unix seconds
+    name: str  # an audit action, or one of the constants above
+    number: int
+
+
+async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
+    """Return per-minute action counts for a period. Raises StorageError.
+
+    A denied chat command counts as `refused`. The result also includes how many contradictions the session synthesis
+    (`extras/synthesis`) found and settled. Those counts come from the `notarised` row that it writes for a checksum
+    file. Only the latest row for each file is used.
+    """
+    rows = await db.fetch_rows(
+        "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"
+        f" total(CASE WHEN action = ? THEN json_extract(data, '$.count') ELSE 1 END) {_PERIOD}"
+        " GROUP BY CAST(at_wall / 60 AS INTEGER), 2",
+        (FORGED_ACTION, since, until),
+    )
+    counts = [AuditCount(wall_time, name, int(number)) for wall_time, name, number in rows]
+    for name in (CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED):
+        rows = await db.fetch_rows(
+            f"SELECT max(at_wall), CAST(json_extract(data, ?) AS INTEGER) {_PERIOD} AND action = 'notarised'"
+            " GROUP BY json_extract(data, '$.path')",
+            (f"$.{name}", since, until),
+        )
+        counts += [AuditCount(wall_time, name, number) for wall_time, number in rows if number]
+    return counts
+
+
+class LoginHour(Struct, frozen=True):
+    """An hour in which a user has at least one audit log entry."""
+
+    at_wall: float  # the start of the hour, in Unix seconds
+    login: str
+
+
+async def list_login_hours(db: Database, since: float, until: float) -> list[LoginHour]:
+    """Return each user's active hours in a period, oldest first. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT DISTINCT CAST(at_wall / ? AS INTEGER) * ?,"
+        " coalesce(json_extract(data, '$.login.sudo'), json_extract(data, '$.login.user')) FROM audit"
+        " WHERE at_wall >= ? AND at_wall < ? AND json_valid(data) ORDER BY 1, 2",
+        (HOUR_S, HOUR_S, since, until),
+    )
+    return [LoginHour(float(wall_time), str(login)) for wall_time, login in rows if login]
+
+
+class JobResult(Struct, frozen=True):
+    at_wall: float  # Unix seconds
+    exit_code: int
+    message: str  # the last line of the command's output
+
+
+async def add_job_result(db: Database, job: str, exit_code: int, message: str) -> None:
+    """Record the result of a scheduled job. Raises StorageError."""
+    await audit.append(db, "watch", JOB_ACTION, {"job": job, "exit_code": exit_code, "why": message})
+
+
+async def find_last_result(db: Database, job: str) -> JobResult | None:
+    """Return the newest result of a job, or None if it never ran. Raises StorageError."""
+    rows = await db.fetch_rows(
+        "SELECT at_wall, json_extract(data, '$.exit_code'), json_extract(data, '$.why') FROM audit"
+        " WHERE action = ? AND json_valid(data) AND json_extract(data, '$.job') = ? ORDER BY seq DESC LIMIT 1",
+        (JOB_ACTION, job),
+    )
+    return JobResult(*rows[0]) if rows else None
+
+
+def parse_data(row: AuditRow) -> dict[str, Any]:
+    """Parse a row's data. Anything other than a JSON object is returned under the key `unreadable`."""
+    try:
+        data = json.loads(row.data)
+    except ValueError:
+        return {"unreadable": row.data}
+    return data if isinstance(data, dict) else {"unreadable": data}
+
+
+def format_brief(row: AuditRow) -> str:
+    """Return the row's data on one line, without the login."""
+    return json.dumps({k: v for k, v in parse_data(row).items() if k != "login"}, separators=(",", ":"))
+
+
+def find_related(row: AuditRow, rows: Iterable[AuditRow]) -> list[AuditRow]:
+    """Return the other rows that share a correlation ID, injection ID or run ID with this row."""
+    names = _list_ids(row)
+    return [r for r in rows if r.seq != row.seq and _list_ids(r) & names]
+
+
+def _list_ids(row: AuditRow) -> set[str]:
+    data = parse_data(row)
+    ids = [data.get("correlation"), data.get("id")]
+    if isinstance(data.get("ids"), list):
+        ids += data["ids"]
+    return {str(each) for each in ids if each}
