@@ -23,6 +23,10 @@ class CheckStatus(LabeledEnum):
     UNKNOWN = "unknown", "INCONCLUSIVE"
     FAIL = "fail", "FAIL"
 
+    @staticmethod
+    def from_condition(is_met: bool) -> CheckStatus:
+        return CheckStatus.PASS if is_met else CheckStatus.FAIL
+
 
 class CheckResult(Struct, frozen=True):
     """The result of one named check.

@@ -11,13 +11,13 @@ from console.cli.common import CommandError, build_options, emit_json, query_dat
 from console.cli.observation import wait_until_observed
 from console.cli.options.option_groups import ClusterArgs
 from console.experiments.runs.verification import (
-    CheckResult,
     check_cluster,
     check_evidence,
     check_logs,
     check_traces,
     to_data,
 )
+from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.storage import Database, runs, started_runs
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 REGION_COUNT_TIMEOUT_S = 15.0  # PD updates its region counts only periodically.
-_RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
+_RESULT_WORDS = {CheckStatus.PASS: "PASS", CheckStatus.FAIL: "FAIL", CheckStatus.UNKNOWN: "NOT CHECKED"}
 
 
 @click.command()
@@ -47,8 +47,8 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
     hashes. Exit 0 no failures, 1 a check failed, 5 cluster unreachable.
     """
     lines = run_async(query_database(lambda db: _check_run(db, run_id, docker_host)))
-    failed = sum(x.passed is False for x in lines)
-    unknown = sum(x.passed is None for x in lines)
+    failed = sum(x.status is CheckStatus.FAIL for x in lines)
+    unknown = sum(x.status is CheckStatus.UNKNOWN for x in lines)
     is_confirmed = confirm and not failed
     if is_confirmed:
         run_async(query_database(lambda db: _confirm_rollback(db, run_id, unknown)))
@@ -56,7 +56,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
         emit_json({"run": run_id, "healthy": not failed, "confirmed": is_confirmed, "checks": to_data(lines)})
     else:
         for x in lines:
-            click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.message, 400)}")
+            click.echo(f"{_RESULT_WORDS[x.status]:<11}  {x.name:<14} {clean_line(x.explanation, 400)}")
         click.echo(f"{len(lines)} checks: {failed} failed, {unknown} not checked")
         if confirm:
             click.echo("confirmed in the audit log" if is_confirmed else "not confirmed: a check failed")
@@ -80,7 +80,7 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
         begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
     )
     if has_lab_ended:
-        return [*lines, CheckResult("cluster", None, "the simulated cluster no longer exists")]
+        return [*lines, CheckResult("cluster", CheckStatus.UNKNOWN, "the simulated cluster no longer exists")]
     return [*lines, *await _check_cluster(db, run, begun, docker_host)]
 
 
@@ -107,13 +107,17 @@ async def _check_session(
     actor = session.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"
     if begun is not None and begun.place.lab != actor.lab.id:
-        return [CheckResult("cluster", None, f"the run used a different engine ({clean_line(begun.place.lab, 80)})")]
+        return [
+            CheckResult(
+                "cluster", CheckStatus.UNKNOWN, f"the run used a different engine ({clean_line(begun.place.lab, 80)})"
+            )
+        ]
     complete = await wait_until_observed(session)
     await session.wait_until(lambda: session.view().cluster.regions.total is not None, REGION_COUNT_TIMEOUT_S)
     cluster = session.view().cluster
     lines: list[Any] = check_cluster(cluster)
     if not complete:
-        lines.append(CheckResult("cluster", passed=False, message="some components did not respond within 15s"))
+        lines.append(CheckResult("cluster", CheckStatus.FAIL, "some components did not respond within 15s"))
     if run is not None:
         began = run.began_wall
     elif begun is not None:

@@ -8,6 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from console.model.checks import CheckStatus
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.fault import Outcome
 from console.model.injections.fault_record import list_injected_since
@@ -90,9 +91,13 @@ class LibraryExperiments:
         actor = RunHarness(self._session, self._home).actor
         checks = check_cluster(self._session.view().cluster)
         for check in checks:
-            if check.passed is False:
-                raise RefusedError(f"not confirmed because a check failed: {check.name}: {check.message}")
-        row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
+            if check.status is CheckStatus.FAIL:
+                raise RefusedError(f"not confirmed because a check failed: {check.name}: {check.explanation}")
+        row = {
+            "id": self._run_id,
+            "unchecked": sum(c.status is CheckStatus.UNKNOWN for c in checks),
+            "checked": "cluster",
+        }
         try:
             await audit.append(self._db, actor.policy.who, "confirm", row)
         except StorageError as error:

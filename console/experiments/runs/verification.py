@@ -10,10 +10,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from msgspec import Struct
-
 from console.faults.lab import Lab
 from console.faults.platform import get_platform
+from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
@@ -36,12 +35,6 @@ _ERROR_LINE = re.compile(r"^\[(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{3} [+-]\d\d:\d
 _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
 
 
-class CheckResult(Struct, frozen=True):
-    name: str
-    passed: bool | None  # None if the check could not run. `message` gives the reason.
-    message: str
-
-
 # Run records
 
 
@@ -50,7 +43,7 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
     results = [await _check_journal(db, run, begin)]
     if run is None:
         reason = f"the run is {begin.status}: {begin.why}" if begin is not None else "unknown run"
-        return [*results, CheckResult("files", None, f"{reason}; no files were written")]
+        return [*results, CheckResult("files", CheckStatus.UNKNOWN, f"{reason}; no files were written")]
     results.append(await asyncio.to_thread(_check_files, run))
     results.append(await asyncio.to_thread(_check_consistency, run))
     results.append(await _check_audit_log(db, run))
@@ -69,27 +62,27 @@ async def _check_audit_log(db: Database, run: StoredRun) -> CheckResult:
         message = "the log is intact and contains this run and its status"
     else:
         message = "this run is missing from the log"
-    return CheckResult("audit log", damage is None and agrees, message)
+    return CheckResult("audit log", CheckStatus.from_condition(damage is None and agrees), message)
 
 
 async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | None) -> CheckResult:
     if begin is None:
-        return CheckResult("injections", None, "the run is too old to be linked to its injections")
+        return CheckResult("injections", CheckStatus.UNKNOWN, "the run is too old to be linked to its injections")
     ended_wall = run.ended_wall if run is not None else _FAR_FUTURE
     injections = await started_runs.list_injections(db, begin, ended_wall)
     live = [i for i in injections if i.state.live]
     if live:
         still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.label}" for i in live)
-        return CheckResult("injections", passed=False, message=f"{still_live}; run `chaos-console revert`")
-    return CheckResult("injections", passed=True, message=f"{len(injections)} in the journal for this run, none active")
+        return CheckResult("injections", CheckStatus.FAIL, f"{still_live}; run `chaos-console revert`")
+    return CheckResult("injections", CheckStatus.PASS, f"{len(injections)} in the journal for this run, none active")
 
 
 def _check_files(run: StoredRun) -> CheckResult:
     folder = Path(run.folder)
     missing = [name for name in REPORT_FILES if not (folder / name).is_file() or not (folder / name).stat().st_size]
     if missing:
-        return CheckResult("files", passed=False, message=f"missing or empty in {folder}: {', '.join(missing)}")
-    return CheckResult("files", passed=True, message=f"{len(REPORT_FILES)} in {folder}")
+        return CheckResult("files", CheckStatus.FAIL, f"missing or empty in {folder}: {', '.join(missing)}")
+    return CheckResult("files", CheckStatus.PASS, f"{len(REPORT_FILES)} in {folder}")
 
 
 def _check_consistency(run: StoredRun) -> CheckResult:
@@ -99,16 +92,16 @@ def _check_consistency(run: StoredRun) -> CheckResult:
         data = json_text.decode_json(written_report, caps.OWN_FILE)
         text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
-        return CheckResult("report", passed=False, message=f"failed to read: {clean_line(error, 200)}")
+        return CheckResult("report", CheckStatus.FAIL, f"failed to read: {clean_line(error, 200)}")
     # Round-trip both through JSON, because a non-JSON value such as a date may be a string in only one of them.
     if json.loads(json.dumps(data, default=str)) != json.loads(json.dumps(run.journal, default=str)):
-        return CheckResult("report", passed=False, message="report.json differs from the journal in the database")
+        return CheckResult("report", CheckStatus.FAIL, "report.json differs from the journal in the database")
     own_data = data["chaos-console"]
     if (own_data["id"], own_data["status"], own_data["rollback"]) != (run.id, run.status, run.rollback):
-        return CheckResult("report", passed=False, message="the journal and the database row have different statuses")
+        return CheckResult("report", CheckStatus.FAIL, "the journal and the database row have different statuses")
     if f"{run.status}**" not in text or f"`{run.id}`" not in text:
-        return CheckResult("report", passed=False, message="report.md has a different run ID or status")
-    return CheckResult("report", passed=True, message="report.json, report.md and the database agree")
+        return CheckResult("report", CheckStatus.FAIL, "report.md has a different run ID or status")
+    return CheckResult("report", CheckStatus.PASS, "report.json, report.md and the database agree")
 
 
 # Cluster health
@@ -124,19 +117,20 @@ def check_cluster(cluster: Cluster) -> list[CheckResult]:
 
 
 def _check_component(health: ComponentHealth) -> CheckResult:
-    passed = None if health.condition is Condition.UNKNOWN else health.well
-    return CheckResult(health.name, passed, f"{health.role.traits.title}, {health.why}")
+    is_known = health.condition is not Condition.UNKNOWN
+    status = CheckStatus.from_condition(health.well) if is_known else CheckStatus.UNKNOWN
+    return CheckResult(health.name, status, f"{health.role.traits.title}, {health.why}")
 
 
 def _check_regions(cluster: Cluster) -> CheckResult:
     if cluster.regions.total is None:
-        return CheckResult("regions", None, "not reported by PD")
+        return CheckResult("regions", CheckStatus.UNKNOWN, "not reported by PD")
     problems = []
     for state, count in sorted(cluster.regions.counts.items()):
         if state in UNHEALTHY_PEERS and count:
             problems.append(f"{count} {state}")
     detail = ", ".join(problems) or "no missing, down or offline peer"
-    return CheckResult("regions", not problems, f"{cluster.regions.total}: {detail}")
+    return CheckResult("regions", CheckStatus.from_condition(not problems), f"{cluster.regions.total}: {detail}")
 
 
 # Leftovers and logs
@@ -151,7 +145,7 @@ async def check_traces(db: Database, lab: Lab) -> CheckResult:
     leftovers = await get_platform(lab).find_orphans(lab, {i.id for i in live}, targets)
     return CheckResult(
         "traces",
-        not leftovers,
+        CheckStatus.from_condition(not leftovers),
         "; ".join(str(leftover) for leftover, _ in leftovers) or "no leftovers of this console's faults",
     )
 
@@ -165,7 +159,11 @@ async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: f
         skew = None if machine.clock is None else machine.clock - now_wall
         if skew is None or abs(skew) > MAX_SKEW_S:
             amount = "is unknown" if skew is None else f"is {skew:+.0f}s"
-            return [CheckResult("logs", None, f"clock skew on {machine.name} {amount}, so log lines cannot be dated")]
+            return [
+                CheckResult(
+                    "logs", CheckStatus.UNKNOWN, f"clock skew on {machine.name} {amount}, so log lines cannot be dated"
+                )
+            ]
     instances = [instance for instance in await lab.list_instances() if instance.role is not Role.OTHER]
     return list(await asyncio.gather(*(_check_log(lab, instance, began_wall, ended_wall) for instance in instances)))
 
@@ -175,7 +173,7 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
     try:
         text = await lab.read_log_tail(instance.id, LOG_LINES)
     except PlatformError as error:
-        return CheckResult(name, None, clean_line(error, 200))
+        return CheckResult(name, CheckStatus.UNKNOWN, clean_line(error, 200))
     during, after = find_errors(text.splitlines(), began_wall, ended_wall)
     during_text = f"{len(during)} error line(s) during the run"
     if during:
@@ -183,10 +181,10 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
     if after:
         return CheckResult(
             name,
-            passed=False,
-            message=f"{len(after)} error line(s) after the run, first: {_shorten_line(after[0])}; {during_text}",
+            CheckStatus.FAIL,
+            f"{len(after)} error line(s) after the run, first: {_shorten_line(after[0])}; {during_text}",
         )
-    return CheckResult(name, passed=True, message=f"no errors after the run; {during_text}")
+    return CheckResult(name, CheckStatus.PASS, f"no errors after the run; {during_text}")
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:
@@ -222,4 +220,5 @@ def _shorten_line(line: str) -> str:
 
 
 def to_data(lines: Sequence[CheckResult]) -> list[dict[str, Any]]:
-    return [{"check": result.name, "passed": result.passed, "said": result.message} for result in lines]
+    passed = {CheckStatus.PASS: True, CheckStatus.FAIL: False, CheckStatus.UNKNOWN: None}
+    return [{"check": each.name, "passed": passed[each.status], "said": each.explanation} for each in lines]

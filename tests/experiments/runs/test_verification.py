@@ -13,7 +13,8 @@ import pytest
 from console.cli.main import run as run_command
 from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.runs.run_files import write_run_files
-from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
+from console.experiments.runs.verification import REPORT_FILES, check_cluster, check_evidence, find_errors, to_data
+from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import Cluster, Member, Probe, Regions, Store
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Target
@@ -49,7 +50,7 @@ async def store_run(db: Database, folder: Path) -> Any:
 
 async def check_run(db: Database, run: str = "r1") -> dict[str, bool | None]:
     checks = await check_evidence(db, await runs.find_run(db, run), await started_runs.find_begun_run(db, run))
-    return {check.name: check.passed for check in checks}
+    return {check["check"]: check["passed"] for check in to_data(checks)}
 
 
 # Each row names the check that must fail after the damage.
@@ -168,8 +169,8 @@ HEALTHY_CLUSTER = Cluster(
 def test_verification_checks_the_present_cluster(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
     checks = check_cluster(cluster)
     assert {check.name for check in checks} == {"pd0", "tikv0", "regions"}
-    assert {check.name for check in checks if check.passed is False} == failing
-    assert {check.name for check in checks if check.passed is None} == unknown
+    assert {check.name for check in checks if check.status is CheckStatus.FAIL} == failing
+    assert {check.name for check in checks if check.status is CheckStatus.UNKNOWN} == unknown
 
 
 def test_error_lines_are_grouped_by_time() -> None:
@@ -221,7 +222,7 @@ def test_unknown_run_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> Non
 @pytest.mark.parametrize(("passed", "exit_code"), [(True, ExitCode.OK), (False, ExitCode.CHECK_FAILED)])
 def test_a_rollback_is_confirmed_only_if_no_check_fails(passed, exit_code, monkeypatch, capsys) -> None:
     async def check_run(*_):
-        return [CheckResult("stores", passed, "")]
+        return [CheckResult("stores", CheckStatus.from_condition(passed), "")]
 
     monkeypatch.setattr("console.cli.commands.verify._check_run", check_run)
     code = run_command(["verify", "run7", "--confirm"])
