@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 
 from console.experiments.runs.session_application import list_application_options
 from console.model.application import (
@@ -50,9 +51,14 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         data="not checked" if trial.data == NOT_VERIFIED else trial.data.summarize(),
         advice=(replace(build_advice(trial), why=""),),
     )
-    row = ChecklistRow(
+    clients = trial.verdict.label if trial.rollback is Outcome.COMPLETE else "not reverted"
+    lag_s = _find_deciding_lag(trial, within_s)
+    return ChecklistRow(
         name=trial.fault,
-        clients=trial.verdict.label if trial.rollback is Outcome.COMPLETE else "not reverted",
+        clients=clients if lag_s is None else summary.client_impact,
+        figure="" if lag_s is None else _format_lag(trial, lag_s, within_s),
+        figure_s=lag_s,
+        columns=tuple(_list_columns(trial)),
         verdict=verdict,
         status=status,
         target=trial.target,
@@ -63,17 +69,28 @@ def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -
         runs=(trial.run,) if trial.run else (),
         rerun_as=trial.fault,
     )
-    if trial.reverted_s is not None and not trial.is_cut_short and not _is_lag_a_hang(trial):
-        times = {"cluster back": trial.cluster_back_s, "app back": trial.application_back_s}
-        row = replace(row, columns=tuple((title, _format_recovery(seconds)) for title, seconds in times.items()))
-    if trial.data.status is not DataStatus.NOT_CHECKED:
-        row = replace(row, columns=(*row.columns, ("verify", trial.data.status.label)))
 
-    lag_s = trial.lag_s
-    if trial.verdict not in _TIMED_VERDICTS or lag_s is None or (lag_s <= within_s) != (status is CheckStatus.PASS):
-        return row  # Something other than the lag has decided the verdict.
-    bound = ">" if trial.verdict in (Survival.AFTER_REVERT, Survival.NEVER) else ""
-    return replace(row, figure=bound + format_figure(lag_s, within_s), figure_s=lag_s, clients=summary.client_impact)
+
+def _find_deciding_lag(trial: FaultTrial, within_s: float) -> float | None:
+    """Return the app's lag, unless something else decided the verdict, such as a crash or a missed failover."""
+    if trial.lag_s is None or trial.verdict not in _TIMED_VERDICTS:
+        return None
+    if trial.verdict is Survival.SURVIVED and trial.rollback is Outcome.COMPLETE:
+        return trial.lag_s if trial.lag_s <= within_s else None
+    return trial.lag_s if trial.lag_s > within_s else None
+
+
+def _format_lag(trial: FaultTrial, lag_s: float, within_s: float) -> str:
+    is_lower_bound = trial.verdict in (Survival.AFTER_REVERT, Survival.NEVER)
+    return (">" if is_lower_bound else "") + format_figure(lag_s, within_s)
+
+
+def _list_columns(trial: FaultTrial) -> Iterator[tuple[str, str]]:
+    if trial.reverted_s is not None and not trial.is_cut_short and not _is_lag_a_hang(trial):
+        yield "cluster back", _format_recovery(trial.cluster_back_s)
+        yield "app back", _format_recovery(trial.application_back_s)
+    if trial.data.status is not DataStatus.NOT_CHECKED:
+        yield "verify", trial.data.status.label
 
 
 def _mark_recovery(chart: ScenarioChart, trial: FaultTrial) -> ScenarioChart:
