@@ -8,6 +8,7 @@ from console.model.application import Verification
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
 from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.result_summary import Suggestion
 from console.model.servers.election_advice import (
     ElectionSettings,
     advise_on_leases,
@@ -48,9 +49,10 @@ _ADVICE_BY_METRIC = {
 
 _ELECTION_METRICS = ("throughput_min", "write_gap")
 _TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
-_DATA_ADVICE = (
-    "start with the verify output. If writes are duplicated, make retries idempotent; if they are lost, acknowledge "
-    "only after the commit; if reads fail, look for an unresolved lock or a client library bug."
+_DATA_SUGGESTION = Suggestion(
+    cause="start with the verify output",
+    fix="if writes are duplicated, make retries idempotent; if they are lost, acknowledge only after the commit; "
+    "if reads fail, look for an unresolved lock or a client library bug",
 )
 
 
@@ -64,7 +66,7 @@ def list_advice(
     impact = state.impact or ImpactSummary()
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
-        recommendations.append(advise_on_data(state.failed_verification).removesuffix("."))
+        recommendations.append(str(advise_on_data(state.failed_verification)).removesuffix("."))
     stall_advice = _advise_on_stall(_find_stall(impact), elections)
     by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
@@ -170,10 +172,11 @@ def _advise_on_stop(state: RunState) -> list[str]:
     return []
 
 
-def advise_on_data(failure: Verification) -> str:
+def advise_on_data(failure: Verification) -> Suggestion:
     """Return the suggested next step after a failed data verification."""
     if failure.was_app_down:
-        return "the app was down during verification. Check the data directly, to rule out corruption."
+        return Suggestion("the app was down during verification", "check the data directly, to rule out corruption")
     if failure.has_timed_out:
-        return "the verify command timed out. Find out whether it is blocked or slow; if slow, raise --verify-timeout."
-    return _DATA_ADVICE
+        fix = "find out whether it is blocked or slow; if slow, raise --verify-timeout"
+        return Suggestion("the verify command timed out", fix)
+    return _DATA_SUGGESTION

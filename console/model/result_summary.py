@@ -7,12 +7,23 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from console.util.formatting import format_sentence
 from console.util.structs import replace
 
 from .checks import CheckStatus
 
 INLINE_COMMAND = re.compile(r"`(chaos-console [^`]+)`")
 REVERT_STEP = "A fault may still be active. Run `chaos-console revert`."
+
+
+class Suggestion(Struct, frozen=True):
+    """A cause and its fix, as clauses without a capital letter or a period. The cause is empty if it is unknown."""
+
+    cause: str
+    fix: str
+
+    def __str__(self) -> str:
+        return f"{self.cause}. {format_sentence(self.fix)}" if self.cause else f"{self.fix}."
 
 
 class Advice(Struct, frozen=True, kw_only=True):
