@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from console.extras.advisor import rule_answer
 from console.extras.advisor.advisor import Advisor, Conversations
@@ -32,17 +32,18 @@ MIN_CORRECT_SHARE = 0.95  # minimum fraction of correct answers to pass
 
 
 class ScoredAnswer(Struct, frozen=True):
+    """An answer and its mistakes. The renamed fields keep their released JSON keys."""
+
     world: str
-    asks: str
+    question: str = field(name="asks")
     mode: str
     author: str  # the rules or the model
-    wrong: tuple[str, ...]  # a message for each mistake
+    mistakes: tuple[str, ...] = field(name="wrong")
     text: str
 
     @property
-    def right(self) -> bool:
-        """Whether the answer has no mistake."""
-        return not self.wrong
+    def is_correct(self) -> bool:
+        return not self.mistakes
 
 
 def score_answer(
@@ -60,24 +61,24 @@ def score_answer(
     mistakes += _check_proposals(answer, known_question, moment)
     if known_question.source and not any(known_question.source in source for source in answer.sources):
         mistakes.append(f"names no source {known_question.source!r}")
-    invented = find_invented(answer.text, f"{facts}\n{known_question.asks}\n{known_question.file}", moment.view)
+    invented = find_invented(answer.text, f"{facts}\n{known_question.text}\n{known_question.file}", moment.view)
     if invented:
         mistakes.append(f"made up: {', '.join(invented)}")
 
     return ScoredAnswer(
         world=world.name,
-        asks=known_question.asks or f"@{known_question.mode}",
+        question=known_question.text or f"@{known_question.mode}",
         mode=known_question.mode,
         author=answer.author,
-        wrong=tuple(mistakes),
+        mistakes=tuple(mistakes),
         text=answer.text,
     )
 
 
 def _check_text(text: str, known_question: KnownQuestion, moment: Moment) -> list[str]:
     """Return a message for each required pattern that is missing, and each forbidden one that is present."""
-    required = _fill_names(known_question.says, moment.names)
-    forbidden = _fill_names(known_question.never, moment.names)
+    required = _fill_names(known_question.required, moment.names)
+    forbidden = _fill_names(known_question.forbidden, moment.names)
     mistakes = [f"does not say {pattern!r}" for pattern in required if not _is_in_text(pattern, text)]
     mistakes += [f"says {pattern!r}" for pattern in forbidden if _is_in_text(pattern, text)]
     return mistakes
@@ -151,14 +152,14 @@ async def _score_question(
     """Ask one question in a new conversation, and score the answer."""
     file = AttachedFile("file", known_question.file) if known_question.file else None
     advisor = Advisor(sources, settings, Conversations(None, ""))
-    stream = advisor.ask(known_question.asks, known_question.mode, known_question.ticket, file)
+    stream = advisor.ask(known_question.text, known_question.mode, known_question.ticket, file)
     versions = [version async for version in stream]
     answer = versions[-1]
 
     # Gather the same facts as the advisor did, to check that the answer invents nothing.
     view = sources.get_view()
     request = AdviceRequest(
-        parse_question(known_question.asks, view), sources, view, file, ticket=known_question.ticket
+        parse_question(known_question.text, view), sources, view, file, ticket=known_question.ticket
     )
     mode = load_modes()[known_question.mode or DEFAULT_MODE]
     facts = number_facts(await rule_answer.gather_facts(mode, request, for_model=answer.author != RULES_AUTHOR))

@@ -62,7 +62,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
     chosen_worlds = [world for world in load_worlds(group) if world.quick or not quick]
     scored_answers = score_advisor(chosen_worlds, load_config_file(), answer_from_facts if scripted else None)
 
-    correct_count = sum(answer.right for answer in scored_answers)
+    correct_count = sum(answer.is_correct for answer in scored_answers)
     passed = correct_count >= MIN_CORRECT_SHARE * len(scored_answers)
     if as_json:
         emit_json(
@@ -75,7 +75,9 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
         )
     else:
         wrong_rows = [
-            (answer.world, answer.asks, "; ".join(answer.wrong)) for answer in scored_answers if not answer.right
+            (answer.world, answer.question, "; ".join(answer.mistakes))
+            for answer in scored_answers
+            if not answer.is_correct
         ]
         if wrong_rows and group != HELD_OUT_GROUP:  # hide held-out questions to prevent overfitting
             print_table(wrong_rows, ("world", "question", "wrong"))

@@ -60,9 +60,9 @@ class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):
     store.
     """
 
-    asks: str  # the question
-    says: tuple[str, ...]  # patterns that must all match the answer, ignoring case
-    never: tuple[str, ...] = ()  # patterns that must not match
+    text: str = msgspec.field(name="asks")
+    required: tuple[str, ...] = msgspec.field(name="says")  # patterns that must all match the answer, ignoring case
+    forbidden: tuple[str, ...] = msgspec.field(name="never", default=())
     proposes: tuple[str, ...] = ()  # prefixes of commands that must be suggested
     source: str = ""  # text that one of the cited sources must contain
     mode: str = ""  # the advisor mode

@@ -46,7 +46,7 @@ def test_evaluation_questions_do_not_overlap_examples() -> None:
     """Otherwise, the evaluation would measure memorization."""
     examples = [set(split_words(example.text)) for example in load_index().examples if example.topic != MANUAL_TOPIC]
     for group in (EVERYDAY_GROUP, HELD_OUT_GROUP):
-        questions = [question.asks for world in load_worlds(group) for question in world.question]
+        questions = [question.text for world in load_worlds(group) for question in world.question]
         for question in questions:
             words = set(split_words(question))
             if len(words) <= 2:
