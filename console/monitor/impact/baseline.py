@@ -48,9 +48,14 @@ class Baseline(Struct, frozen=True):
     dispersion: float = 1.0  # the variance of the throughput, as a multiple of that of random arrivals; at least 1
     has_lulls: bool = False  # some samples were almost empty, so chance can explain an empty one
 
-    def measure_noise(self, seconds: float) -> float:
-        """Return the standard deviation of the operations in this time, in seconds of baseline work."""
-        return math.sqrt(self.dispersion * seconds / self.ops) if self.ops else math.inf
+    def exceeds_noise(self, work_s: float, seconds: float, sigmas: float) -> bool:
+        """Return whether chance cannot explain this much extra or missing work within `seconds`.
+
+        Args:
+            work_s: The time that the operations would take at the baseline rate.
+        """
+        deviation_s = math.sqrt(self.dispersion * seconds / self.ops) if self.ops else math.inf
+        return work_s >= sigmas * deviation_s
 
 
 class Facts(NamedTuple):
@@ -92,6 +97,27 @@ class RatedSample(Struct, frozen=True):
         return self.seconds * max(0.0, 1 - self.share)
 
 
+class _Aftermath(Struct, frozen=True):
+    """How far clients have come since the last fault. Its samples are excluded from the baseline.
+
+    Clients first *recover*, until their throughput is no longer degraded. They may then *catch up* in a burst. Traffic
+    has *settled* `HOLD_S` after the last of these. A burst thus excludes the samples that follow it, whatever their
+    rates. Skipping only the high ones would lower the baseline of noisy traffic with every fault.
+    """
+
+    fault_ended: float = -math.inf
+    is_recovering: bool = False
+    unsettled_at: float = -math.inf  # the end of the last sample in a fault, its recovery or a burst
+
+    def advance(self, sample: RatedSample) -> _Aftermath:
+        if sample.is_in_fault:
+            return _Aftermath(fault_ended=sample.ended, is_recovering=True, unsettled_at=sample.ended)
+        is_recovering = self.is_recovering and sample.share <= DEGRADED_SHARE
+        is_catching_up = sample.ended - self.fault_ended < CATCH_UP_S and _is_burst(sample)
+        unsettled_at = sample.ended if is_recovering or is_catching_up else self.unsettled_at
+        return _Aftermath(self.fault_ended, is_recovering, unsettled_at)
+
+
 class Rater(Struct):
     """Rates the samples of one source in order, and learns the baseline from them.
 
@@ -107,9 +133,7 @@ class Rater(Struct):
     _former: Baseline = Baseline()  # from before a gap in the samples
     _updated_at: float = -math.inf
     _load_changed: float = -math.inf
-    _fault_ended: float = -math.inf
-    _is_recovering: bool = False
-    _unsettled_at: float = -math.inf  # the end of the last sample in a fault, its recovery or a catch-up burst
+    _aftermath: _Aftermath = _Aftermath()
 
     def rate(
         self, facts: Facts, restarts: Sequence[float] = (), load_changes: Sequence[float] = ()
@@ -138,8 +162,7 @@ class Rater(Struct):
         if previous is not None and _has_time_between(load_changes, previous.ended, sample.t):
             self._load_changed = previous.ended
             if previous.share > DEGRADED_SHARE:
-                self._is_recovering = False
-                self._unsettled_at = -math.inf
+                self._aftermath = _Aftermath(self._aftermath.fault_ended)
         self._previous = rated = RatedSample(
             began=began,
             ended=sample.t,
@@ -167,8 +190,7 @@ class Rater(Struct):
         self._former = self.baseline if self.baseline.ops else self._former
         self.baseline = Baseline()
         self._learned = ()
-        self._is_recovering = False
-        self._fault_ended = self._unsettled_at = -math.inf
+        self._aftermath = _Aftermath()
 
     def _calculate_share(self, ops: float) -> float:
         if self.baseline.ops:
@@ -176,25 +198,13 @@ class Rater(Struct):
         return float(ops > 0 or self.source.is_server_side)
 
     def _is_abnormal(self, sample: RatedSample) -> bool:
-        """Return whether to keep a sample out of the baseline, and update the recovery state.
-
-        A burst in which clients catch up excludes the samples that follow it, whatever their rates. Skipping only the
-        high samples would lower the baseline of noisy traffic with every fault.
-        """
+        """Return whether to keep a sample out of the baseline, and advance the aftermath."""
         is_stalled = sample.is_in_outage or (sample.share < STALL_SHARE and not self.source.is_server_side)
         if self.baseline.ops is None:
             return is_stalled  # if the traffic began during a fault, there are no better samples
-        if sample.is_in_fault:
-            self._fault_ended = self._unsettled_at = sample.ended
-            self._is_recovering = True
-            return True
-        if sample.share > DEGRADED_SHARE:
-            self._is_recovering = False
-        is_settling = sample.began - self._unsettled_at < HOLD_S
-        is_catching_up = sample.ended - self._fault_ended < CATCH_UP_S and _is_burst(sample)
-        if self._is_recovering or is_catching_up:
-            self._unsettled_at = sample.ended
-        return self._is_recovering or is_stalled or is_settling
+        is_settling = sample.began - self._aftermath.unsettled_at < HOLD_S
+        self._aftermath = self._aftermath.advance(sample)
+        return self._aftermath.is_recovering or is_stalled or is_settling
 
     def _learn(self, sample: RatedSample) -> None:
         learned = (*self._learned, sample)
@@ -239,9 +249,8 @@ class Rater(Struct):
 def _is_burst(sample: RatedSample) -> bool:
     """Return whether throughput is well above the baseline, and the baseline's own variation does not explain it."""
     extra_s = sample.seconds * (sample.share - 1)
-    return sample.share > 1 / DEGRADED_SHARE and extra_s > MIN_BURST_SIGMAS * sample.baseline.measure_noise(
-        sample.seconds
-    )
+    is_high = sample.share > 1 / DEGRADED_SHARE
+    return is_high and sample.baseline.exceeds_noise(extra_s, sample.seconds, MIN_BURST_SIGMAS)
 
 
 def measure_deviation(rates: Iterable[float]) -> float:

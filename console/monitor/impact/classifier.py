@@ -186,7 +186,7 @@ def _is_slowdown(samples: Samples) -> bool:
             continue
         max_share = DEGRADED_SHARE if sample.is_in_fault else UNEXPLAINED_SHARE
         mean_share = 1 - missed_s / seconds
-        if mean_share <= max_share and missed_s >= MIN_MISSED_SIGMAS * sample.baseline.measure_noise(seconds):
+        if mean_share <= max_share and sample.baseline.exceeds_noise(missed_s, seconds, MIN_MISSED_SIGMAS):
             return True
     return False
 
