@@ -5,6 +5,7 @@ Fields named `t`, `at` and `since` are seconds on the session clock. Mappings ar
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
@@ -471,10 +472,11 @@ class Contact(Struct, frozen=True):
 
     failing_since: float | None = None  # the first failed request since the last response from any server
     is_lost: bool = False
-    resumed_at: float = -RESUMING_S  # the first response after contact was last lost
+    resumed_at: float = -math.inf  # the first response after contact was last lost
 
-    def is_resuming(self, t: float) -> bool:
-        return t - self.resumed_at < RESUMING_S
+    def is_resuming(self, t: float, timeout_s: float = RESUMING_S) -> bool:
+        """Return whether a request with this timeout, which ends at `t`, may have been sent over the cut link."""
+        return t - self.resumed_at < timeout_s
 
 
 class Cluster(Struct, frozen=True):

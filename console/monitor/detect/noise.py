@@ -74,9 +74,7 @@ class Noise:
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
         self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
 
-        self._unreachable_at: float = old_noise._unreachable_at if old_noise else -RETRYING_S
-        if is_cluster_unreachable(cluster):
-            self._unreachable_at = cluster.t
+        self._lacks_contact = is_cluster_unreachable(cluster) or cluster.contact.is_resuming(cluster.t, RETRYING_S)
 
         self._surged_at: float = old_noise._surged_at if old_noise else -SQL_LOAD_S
         self._saturated_at: dict[str, float] = old_noise._saturated_at if old_noise else {}
@@ -115,7 +113,7 @@ class Noise:
         A cut link delays reads and client output seconds before the next probes fail.
         """
         cluster = self._cluster
-        if cluster.t - self._unreachable_at < RETRYING_S:
+        if self._lacks_contact:
             return False
         if cluster.sparse or not cluster.probes:
             return True
@@ -126,7 +124,7 @@ class Noise:
     def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
         """Yield the reasons that apply, most serious first."""
         cluster = self._cluster
-        if signal in _PROBED_SIGNALS and cluster.t - self._unreachable_at < RETRYING_S:
+        if signal in _PROBED_SIGNALS and self._lacks_contact:
             yield NoiseReason.NO_CONTACT
         if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
             yield NoiseReason.CONSOLE_DELAYED

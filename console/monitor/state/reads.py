@@ -38,8 +38,7 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 def _is_reconnecting(cluster: Cluster, latest: ReadRound) -> bool:
     """Return whether a round is still waiting for a request that was sent over a cut link."""
     waited_s = max(latest.waited_s, latest.timestamp_waited_s or 0.0)
-    resumed_at = cluster.contact.resumed_at
-    return resumed_at > 0 and latest.t - resumed_at < min(waited_s, MAX_RECONNECT_S)
+    return cluster.contact.is_resuming(latest.t, min(waited_s, MAX_RECONNECT_S))
 
 
 def _drop_unanswered(rounds: tuple[ReadRound, ...], contact: Contact) -> tuple[ReadRound, ...]:
