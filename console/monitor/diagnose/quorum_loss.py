@@ -14,10 +14,10 @@ from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.fusion_rules import AFTERMATH_S
 from console.monitor.detect.symptoms import MOMENT_S
 from console.util.formatting import join_words
+from console.util.structs import replace
 
-from .rules import MAX_HYPOTHESES
+from .rules import MAX_HYPOTHESES, build_quorum_loss
 from .severity import MIN_CERTAIN_CONFIDENCE
-from .signatures import load_signatures
 
 
 def lead_with_quorum_loss(
@@ -41,14 +41,9 @@ def lead_with_quorum_loss(
         return hypotheses
 
     best = hypotheses[0]
-    quorum_loss = Hypothesis(
-        FaultType.QUORUM_LOSS,
-        role.traits.family,
-        max(best.confidence, MIN_CERTAIN_CONFIDENCE),  # It is observed, even if its cause is uncertain.
-        supporting=(f"{len(lost)} of {len(voters)} are down", *best.supporting),
-        test=load_signatures()[FaultType.QUORUM_LOSS].confirm,
-        locations=tuple(dict.fromkeys(map(_name_location, failures))),
-    )
+    confidence = max(best.confidence, MIN_CERTAIN_CONFIDENCE)  # It is observed, even if its cause is uncertain.
+    quorum_loss = build_quorum_loss(role, len(lost), len(voters), confidence, best.supporting)
+    quorum_loss = replace(quorum_loss, locations=tuple(dict.fromkeys(map(_name_location, failures))))
     individual = hypotheses[1:] if len(incident.components) > 1 else hypotheses[:1]
     return (quorum_loss, *individual)[:MAX_HYPOTHESES]
 

@@ -174,10 +174,14 @@ def _find_quorum_loss(
         failed_count = sum(find_role(cluster, name) is role for name in failed_names)
         count = len(list_components(cluster, role))
         if count > 1 and 2 * failed_count > count:  # A sole server keeps its own diagnosis.
-            test = load_signatures()[FaultType.QUORUM_LOSS].confirm
-            supporting = (f"{failed_count} of {count} are down", *evidence)
-            return Hypothesis(FaultType.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
+            return build_quorum_loss(role, failed_count, count, confidence, evidence)
     return None
+
+
+def build_quorum_loss(role: Role, lost: int, voters: int, confidence: float, evidence: tuple[str, ...]) -> Hypothesis:
+    test = load_signatures()[FaultType.QUORUM_LOSS].confirm
+    supporting = (f"{lost} of {voters} are down", *evidence)
+    return Hypothesis(FaultType.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
 
 
 def _explain_components(
