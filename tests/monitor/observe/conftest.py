@@ -1,4 +1,4 @@
-"""Provides certificates for testing TLS connections to clusters and engines."""
+"""Provides certificates for testing TLS connections to clusters."""
 
 from __future__ import annotations
 
