@@ -7,6 +7,13 @@ run: .venv/run.stamp ## Install into .venv and open the console
 test: .venv/dev.stamp ## Run the quick tests (slow tests: ARGS=--rest, ARGS=--longest)
 	@$(BIN)/python -m tests.tools.run $(ARGS)
 
+# A subfolder without its own tests uses those of its parent. Faults and Docker code are also tested on a real engine.
+PACKAGE_TESTS = $(firstword $(wildcard tests/$(PACKAGE) tests/$(dir $(PACKAGE))))
+ENGINE_TESTS = $(if $(filter faults% platforms platforms/docker%,$(PACKAGE)),tests/faults tests/engine)
+test-package: .venv/dev.stamp ## Run every tier of tests for one package (PACKAGE=monitor/detect)
+	@test -n "$(PACKAGE)" -a -d "console/$(PACKAGE)" || { echo "set PACKAGE to a folder in console/" >&2; exit 2; }
+	@$(BIN)/python -m pytest -q --no-header -n 4 --dist loadgroup -m "" $(sort $(PACKAGE_TESTS) $(ENGINE_TESTS)) $(ARGS)
+
 demo: .venv/run.stamp ## Run a guided demo
 	@$(BIN)/python -m console demo $(ARGS)
 
@@ -23,7 +30,7 @@ check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/lint-imports
 
 # The core packages. Code that runs in a subprocess or container is not traced.
-COVERED := util model cluster detect diagnose sim/scenarios storage tikv reports experiments
+COVERED := util model monitor/state monitor/detect monitor/diagnose sim/scenarios storage tikv reports experiments
 COVERAGE_FLOOR := 92
 
 cov: .venv/dev.stamp ## Measure branch coverage and enforce the minimum
@@ -94,4 +101,4 @@ else
 unexport PYTHONDONTWRITEBYTECODE
 endif
 
-.PHONY: FORCE help run demo test test-kernel test-real check cov crash soak bench bystander fuzz simulate eval-quick library library-live screenshots nettools lock
+.PHONY: FORCE help run demo test test-package test-kernel test-real check cov crash soak bench bystander fuzz simulate eval-quick library library-live screenshots nettools lock
