@@ -57,7 +57,7 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
             assert bool(impact["errors"]) == bool(int(row["errors"])), scenario
 
 
-@pytest.mark.longest
+@pytest.mark.thorough
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("health_check", ["tcp", "http"])
 def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:

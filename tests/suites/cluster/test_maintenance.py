@@ -86,7 +86,6 @@ def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
     ],
     ids=["quorum lost for twice the 30s RTO", "command fails", "store segfaults", "store exits with an error"],
 )
-@pytest.mark.sampled(every=2)
 def test_harmful_command_fails(run_during, servers: list[str], options: dict, checks: list[str]) -> None:
     result = run_during(*servers, **options)
     assert [each["name"] for each in result["checks"] if each["status"] == "fail"] == checks
