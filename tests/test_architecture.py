@@ -74,6 +74,16 @@ def test_package_table_lists_each_package_once() -> None:
     assert sorted(list_documented_packages()) == sorted(packages), f"update the package table in {ARCHITECTURE}"
 
 
+def test_folders_stay_small_and_match_the_diagram() -> None:
+    packages = [path.parent for path in (ROOT / "console").rglob("__init__.py")]
+    top_level = {package.name for package in packages if package.parent == ROOT / "console"}
+    diagram = (ROOT / ARCHITECTURE).read_text(encoding="utf-8").split("```")[1]
+
+    assert len(top_level) <= 18
+    assert top_level <= set(re.findall(r"\w+", diagram))
+    assert [package for package in packages if len(list(package.glob("*.py"))) > 30] == [], "group them by subject"
+
+
 def test_package_table_is_in_layer_order() -> None:
     documented = list_documented_packages()
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
