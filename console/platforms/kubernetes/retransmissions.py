@@ -1,14 +1,15 @@
 """Finds packet loss from the TCP counters of the pods, because no probe through the API server can see it.
 
-The counters are read with `cat` in each pod, and only while there are symptoms. Only fast retransmissions count: they
-need later packets to arrive, so neither a partition nor a busy process causes them.
+The counters are read with `cat` in each pod, and only while there are symptoms. A partition causes retransmissions
+too, but no fast ones, which need later packets to arrive.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -25,23 +26,26 @@ from .pods import get_container_name
 
 LOG = logging.getLogger(__name__)
 COMMAND = ("cat", "/proc/net/snmp", "/proc/net/netstat")
+COUNTER_NAMES = ("Tcp:OutSegs", "Tcp:RetransSegs", "TcpExt:TCPFastRetrans")
 STDOUT_CHANNEL = b"\x01"
 PERIOD_S = 2.0
 DEADLINE_S = 5.0
 SAMPLING_S = 60.0  # after each new symptom
 MAX_PODS = 12
-MIN_LOST_SHARE = 0.005
+WINDOW_SAMPLES = 6  # Stalled clients cause too little traffic to judge a single interval.
+MIN_LOST_SHARE = 0.01
 MIN_LEAD = 1.5  # Peers retransmit to a lossy server too, but that is only a part of their traffic.
 
 
 class Counters(NamedTuple):
     sent: int
     retransmitted: int
+    fast_retransmitted: int
 
 
 async def watch_retransmissions(pods: KubePods, watch: NetworkWatch) -> None:
     """Report the server that loses packets, until canceled or until the API server denies `pods/exec`."""
-    before: dict[str, Counters] = {}
+    samples = deque[Mapping[str, Counters]](maxlen=WINDOW_SAMPLES)
     while True:
         await watch.sink.clock.sleep(PERIOD_S)
         servers = _choose_servers(watch)
@@ -55,9 +59,9 @@ async def watch_retransmissions(pods: KubePods, watch: NetworkWatch) -> None:
                 return
             else:
                 LOG.info("failed to read the TCP counters of %s: %r", server.service, result)
-        for name, lost_packets in attribute_loss(before, after).items():
+        samples.append(after)
+        for name, lost_packets in attribute_loss(samples).items():
             watch.report(name, lost_packets)
-        before = after
 
 
 def _choose_servers(watch: NetworkWatch) -> list[InstanceFacts]:
@@ -71,19 +75,21 @@ def _choose_servers(watch: NetworkWatch) -> list[InstanceFacts]:
     return sorted(servers, key=lambda server: server.service not in suspects)[:MAX_PODS]
 
 
-def attribute_loss(before: Mapping[str, Counters], after: Mapping[str, Counters]) -> dict[str, int]:
-    """Return each server's new retransmissions, or 0 unless it retransmits a larger share than all others."""
-    increases = {
-        name: Counters(counters.sent - before[name].sent, counters.retransmitted - before[name].retransmitted)
-        for name, counters in after.items()
-        if name in before and counters.sent > before[name].sent
+def attribute_loss(samples: Sequence[Mapping[str, Counters]]) -> dict[str, int]:
+    """Return each server's latest retransmissions, or 0 unless it has retransmitted a larger share than all others."""
+    series_by_name = {name: [sample[name] for sample in samples if name in sample] for name in samples[-1]}
+    series_by_name = {name: series for name, series in series_by_name.items() if series[-1].sent > series[0].sent}
+    shares = {
+        name: (series[-1].retransmitted - series[0].retransmitted) / (series[-1].sent - series[0].sent)
+        for name, series in series_by_name.items()
     }
-    shares = {name: increase.retransmitted / increase.sent for name, increase in increases.items()}
     lost_packets = {}
-    for name, share in shares.items():
-        other_shares = [other_share for other, other_share in shares.items() if other != name]
-        stands_out = bool(other_shares) and share >= max(MIN_LOST_SHARE, MIN_LEAD * max(other_shares))
-        lost_packets[name] = increases[name].retransmitted if stands_out else 0
+    for name, series in series_by_name.items():
+        other_shares = [share for other, share in shares.items() if other != name]
+        stands_out = bool(other_shares) and shares[name] >= max(MIN_LOST_SHARE, MIN_LEAD * max(other_shares))
+        is_connected = series[-1].fast_retransmitted > series[0].fast_retransmitted
+        latest_count = max(0, series[-1].retransmitted - series[-2].retransmitted)
+        lost_packets[name] = latest_count if stands_out and is_connected else 0
     return lost_packets
 
 
@@ -94,9 +100,9 @@ def parse_counters(text: str) -> Counters | None:
     for names, numbers in zip(lines[::2], lines[1::2], strict=False):
         table, *columns = names.split() or [""]
         values.update(zip((table + column for column in columns), numbers.split()[1:], strict=False))
-    sent = parse_int(values.get("Tcp:OutSegs"))
-    retransmitted = parse_int(values.get("TcpExt:TCPFastRetrans"))
-    return None if sent is None or retransmitted is None else Counters(sent, retransmitted)
+    counts = [parse_int(values.get(name)) for name in COUNTER_NAMES]
+    known_counts = [count for count in counts if count is not None]
+    return Counters(*known_counts) if known_counts == counts else None
 
 
 async def _read_counters(pods: KubePods, server: InstanceFacts) -> Counters | None:

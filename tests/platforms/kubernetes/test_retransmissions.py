@@ -14,7 +14,7 @@ SERVERS = ("tikv0", "tikv1", "tikv2")
 def test_counters_are_read_by_name() -> None:
     text = "Tcp: InSegs OutSegs RetransSegs\nTcp: 7 900 30\nTcpExt: TCPFastRetrans TCPTimeouts\nTcpExt: 12 4\n"
 
-    assert parse_counters(text) == Counters(sent=900, retransmitted=12)
+    assert parse_counters(text) == Counters(sent=900, retransmitted=30, fast_retransmitted=12)
 
 
 @pytest.mark.skipif(not Path(COMMAND[1]).exists(), reason="requires Linux")
@@ -30,19 +30,23 @@ def test_other_output_is_unknown(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("retransmitted", "lost"),
+    ("retransmitted", "fast", "lost"),
     [
-        pytest.param((20, 90, 25), (0, 90, 0), id="one store and its peers"),
-        pytest.param((80, 90, 85), (0, 0, 0), id="the whole network"),
-        pytest.param((0, 2, 0), (0, 0, 0), id="background"),
+        pytest.param((20, 90, 25), 3, (0, 90, 0), id="one store and its peers"),
+        pytest.param((20, 90, 25), 0, (0, 0, 0), id="a partition"),
+        pytest.param((80, 90, 85), 3, (0, 0, 0), id="the whole network"),
+        pytest.param((0, 2, 0), 2, (0, 0, 0), id="background"),
     ],
 )
-def test_loss_is_attributed_to_the_server_that_stands_out(retransmitted: tuple, lost: tuple) -> None:
-    before = dict.fromkeys(SERVERS, Counters(5000, 40))
-    after = {name: Counters(6000, 40 + count) for name, count in zip(SERVERS, retransmitted, strict=True)}
+def test_loss_is_attributed_to_the_server_that_stands_out(retransmitted: tuple, fast: int, lost: tuple) -> None:
+    first = dict.fromkeys(SERVERS, Counters(5000, 40, 7))
+    second = dict.fromkeys(SERVERS, Counters(5500, 40, 7 + fast))
+    third = {name: Counters(6000, 40 + count, 7 + fast) for name, count in zip(SERVERS, retransmitted, strict=True)}
 
-    assert attribute_loss(before, after) == dict(zip(SERVERS, lost, strict=True))
+    assert attribute_loss([first, second, third]) == dict(zip(SERVERS, lost, strict=True))
 
 
 def test_replaced_pod_has_no_result() -> None:
-    assert attribute_loss({"tikv0": Counters(5000, 0)}, {"tikv0": Counters(10, 5), "tikv1": Counters(10, 5)}) == {}
+    after = dict.fromkeys(SERVERS[:2], Counters(10, 5, 5))
+
+    assert attribute_loss([{"tikv0": Counters(5000, 0, 0)}, after]) == {}
