@@ -74,7 +74,9 @@ class Noise:
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
         self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
 
-        self._lacks_contact = is_cluster_unreachable(cluster) or cluster.contact.is_resuming(cluster.t, RETRYING_S)
+        lacked_contact = old_noise is not None and old_noise._lacks_contact
+        is_returning = lacked_contact and cluster.contact.is_resuming(cluster.t, RETRYING_S)
+        self._lacks_contact: bool = is_returning or is_cluster_unreachable(cluster)
 
         self._surged_at: float = old_noise._surged_at if old_noise else -SQL_LOAD_S
         self._saturated_at: dict[str, float] = old_noise._saturated_at if old_noise else {}
