@@ -47,7 +47,7 @@ from console.util.structs import replace
 
 from . import application, builtin_load, engine, load_tool, pd, pd_stores, reads, servers, sql_evidence, workload
 from .fallback_throughput import add_check_interval, add_sql_intervals
-from .probes import add_probe_response, fold_path
+from .probes import add_probe_response, drop_old_paths, fold_path
 from .servers import add_store
 
 SICK_LAG_MS = 200.0  # higher lag means that the console is stalled (docs/facts/diagnosis.md 3.1)
@@ -91,7 +91,7 @@ def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
         if obs.t >= observer.sick_until:  # a new stall begins
             observer = replace(observer, sick_since=obs.t, late_ms=lag_ms)
         observer = replace(observer, sick_until=obs.t + SICK_FOR_S, late_ms=max(lag_ms, observer.late_ms))
-    return replace(cluster, observer=observer)
+    return replace(drop_old_paths(cluster, obs.t), observer=observer)
 
 
 def _fold_host(cluster: Cluster, obs: Observation) -> Cluster:

@@ -14,6 +14,7 @@ from console.util.structs import replace
 # Assumed duration of a timed-out request if the recording has none (docs/reference/recording-format.md).
 SILENCE_S = 2.0
 PATH_JUMP_MS = 100.0  # enough to make a probe miss the deadline that it had before
+MAX_PATH_AGE_S = 15.0
 NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
 MAX_DETAIL_LENGTH = 200
 # How long requests must fail, without a response from any server, before contact is lost.
@@ -49,6 +50,12 @@ def fold_path(cluster: Cluster, obs: Observation) -> Cluster:
     response = HttpResponse.parse({**obs.data, "status": 200, "rtt_ms": obs.data.get("path_ms")})
     path = update_probe(cluster.paths.get(obs.src, NEVER_PROBED), obs.t, response)
     return replace(cluster, paths={**cluster.paths, obs.src: path})
+
+
+def drop_old_paths(cluster: Cluster, t: float) -> Cluster:
+    """Forget the paths that are no longer measured, so that they count as unknown."""
+    paths = {name: path for name, path in cluster.paths.items() if t - path.at <= MAX_PATH_AGE_S}
+    return cluster if len(paths) == len(cluster.paths) else replace(cluster, paths=paths)
 
 
 def record_contact(cluster: Cluster, t: float, reach: Reach) -> Cluster:

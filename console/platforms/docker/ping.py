@@ -1,8 +1,8 @@
 """Pings the servers from inside the lab, if the console only reaches them through a proxy.
 
-That is the case with Docker Desktop, a rootless engine or a tunnel. Two helpers per host run `nettools/chx-ping`, each
-in the network namespace of a server. Unlike a container on the lab's network, they cannot take the address of a stopped
-server. They exit and are removed within `LIFETIME_S`, even if the console is killed.
+That is the case with Docker Desktop, a rootless engine or a tunnel. Three helpers per host run `nettools/chx-ping`,
+each in the network namespace of a server. Unlike a container on the lab's network, they cannot take the address of a
+stopped server. Once started, they are removed within `LIFETIME_S`, even if the console is killed.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import contextlib
 import logging
 import secrets
 from collections.abc import Mapping
+from functools import cache
 
 import msgspec
 
@@ -32,6 +33,7 @@ from .ping_links import MIN_LINKS, PingLinks
 
 LOG = logging.getLogger(__name__)
 HELPER_ID = "ping"  # in place of an injection ID
+ORIGIN_COUNT = MIN_LINKS + 1  # One may be cut off.
 LIFETIME_S = 60.0
 PING_PERIOD_S = 0.25
 REPORT_PERIOD_S = 0.5
@@ -76,12 +78,13 @@ class PingSource:
             return
         for origin in _sort_origins(servers):
             peers = _find_peers(origin, servers)
-            if len(self._pinged) < MIN_LINKS <= len(peers) and origin.id not in self._pinged:
+            if len(self._pinged) < ORIGIN_COUNT and len(peers) >= MIN_LINKS and origin.id not in self._pinged:
                 self._pinged[origin.id] = origin, peers
                 self._tasks.start(origin.id, self._ping_from(origin, peers))
 
     async def _ping_from(self, origin: InstanceFacts, peers: Mapping[str, str]) -> None:
         """Run one helper until it exits."""
+        began = self._clock.now()
         try:
             if await self._lab.engine.find_image(helper.HELPER_IMAGE) is None:  # `doctor` reports this
                 self._retry_at = self._clock.now() + RETRY_S
@@ -93,10 +96,11 @@ class PingSource:
             name = helper.build_helper_name(secrets.token_hex(4), HELPER_ID)
             async with helper.run_container(self._lab, name, command, spec, labels):
                 await self._follow_replies(name, origin.service, peers)
-        except EngineError as error:
+            self._retry_at = max(self._retry_at, began + RETRY_S)  # in case it ends early every time
+        except (EngineError, OSError) as error:
             self._retry_at = self._clock.now() + RETRY_S
             is_origin_running = any(each.id == origin.id for each in self._watch.list_servers())
-            if is_origin_running and not error.retryable:
+            if is_origin_running and not (isinstance(error, EngineError) and error.retryable):
                 self._set_failure(f"network latency and packet loss are not measured: {error}")
 
     async def _follow_replies(self, name: str, origin: str, peers: Mapping[str, str]) -> None:
@@ -133,9 +137,14 @@ def _parse_replies(line: str) -> dict[str, tuple[float, int]] | None:
         return None
 
 
+@cache
+def _read_script() -> str:
+    return (HELPER_DIRECTORY / "chx-ping").read_text()
+
+
 async def _build_command(addresses: list[str]) -> list[str]:
     """The script is an argument, so that a helper image from an earlier release can run it."""
-    script = await asyncio.to_thread((HELPER_DIRECTORY / "chx-ping").read_text)
+    script = await asyncio.to_thread(_read_script)
     period_s = PING_PERIOD_S * max(1.0, len(addresses) / FULL_PACE_PROCESSES)
     return [script, f"{LIFETIME_S:g}", f"{period_s:g}", *addresses]
 

@@ -34,7 +34,7 @@ SAMPLING_S = 60.0  # after each new symptom
 MAX_PODS = 12
 WINDOW_SAMPLES = 6  # Stalled clients cause too little traffic to judge a single interval.
 MIN_LOST_SHARE = 0.01
-MIN_LEAD = 1.5  # Peers retransmit to a lossy server too, but that is only a part of their traffic.
+MIN_LEAD = 3.0  # Peers retransmit to a lossy server too, but that is only a part of their traffic.
 
 
 class Counters(NamedTuple):

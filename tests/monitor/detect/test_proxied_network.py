@@ -25,11 +25,11 @@ QUEUED = (0.052, 0.1)
 Extra = Callable[[float], Iterable[Observation]]
 
 
-def observe(extra: Extra, delay_ms: float = 0.0) -> DiagnosisPipeline:
+def observe(extra: Extra, delay_ms: float = 0.0, end_s: int = END_S) -> DiagnosisPipeline:
     stream = Stream()
     stream.broken = {(name, "status"): PROXIED_ANSWER for name in STORES}
     pipeline = DiagnosisPipeline()
-    for step in range(4 * END_S):
+    for step in range(4 * end_s):
         t = step / 4
         if t == FAULT_AT_S:
             stream.broken["tikv1", "status"] = {**PROXIED_ANSWER, "rtt_ms": 1.0 + delay_ms}
@@ -58,6 +58,19 @@ def test_measurements_from_inside_name_the_fault(paths: dict, diagnoses: list[st
             yield Observation(t, name, "path", paths.get(name, HEALTHY_PATH) if t >= FAULT_AT_S else HEALTHY_PATH)
 
     assert list_diagnoses(observe(measure)) == diagnoses
+
+
+def test_measurement_that_stops_is_unknown() -> None:
+    def measure(t: float) -> Iterator[Observation]:
+        for name in STORES if t % 0.5 == 0 and t < FAULT_AT_S + 5 else ():
+            is_delayed = name == "tikv1" and t >= FAULT_AT_S
+            yield Observation(t, name, "path", {"path_ms": 50.3} if is_delayed else HEALTHY_PATH)
+
+    pipeline = observe(measure, end_s=FAULT_AT_S + 22)
+
+    assert list_diagnoses(pipeline) == ["latency on tikv1"]
+    assert not pipeline.detection.active_findings
+    assert not pipeline.cluster.is_path_measured("tikv1")
 
 
 def test_proxy_socket_does_not_hide_a_delay_on_a_busy_host() -> None:

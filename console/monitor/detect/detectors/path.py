@@ -61,9 +61,11 @@ class PathDetector(Detector):
     def __init__(self) -> None:
         self._samples = Samples()
         self._paths: dict[str, _Path] = defaultdict(_Path)
+        self._measured_inside: set[str] = set()
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the new probe result of each server."""
+        self._restart_changed_sources(cluster, ledger)
         for name in cluster.probes:
             probe = cluster.get_path_probe(name)
             has_statistics = probe.path_ms is not None or name in cluster.paths
@@ -84,6 +86,14 @@ class PathDetector(Detector):
             path.excess_ms = (probe.rtt_ms or 0.0) - path.usual_ms
             if is_direct or not self._is_delay_shared(name, probe.path_ms):
                 _evaluate_length(name, path, probe.at, probe.path_ms, ledger)
+
+    def _restart_changed_sources(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Forget a path when its measurements inside the cluster begin or end, since the probes count separately."""
+        for name in sorted(self._measured_inside ^ cluster.paths.keys()):
+            self._paths.pop(name, None)
+            for symptom in self.raises:
+                ledger.clear(symptom, name, cluster.t)
+        self._measured_inside = set(cluster.paths)
 
     def _report_loss(self, name: str, is_direct: bool, ledger: Ledger) -> None:
         resends = self._paths[name].resends
