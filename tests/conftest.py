@@ -117,7 +117,7 @@ def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def no_default_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide this host's clusters, including those of parallel tests, from a `revert` that runs in this process."""
-    monkeypatch.setattr("console.session.offline_check.list_nearby_addresses", list)
+    monkeypatch.setattr("console.session.crash_recovery.offline_check.list_nearby_addresses", list)
     monkeypatch.setattr("console.platforms.docker.search._is_engine_listening", lambda _: False)
 
 

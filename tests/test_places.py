@@ -33,7 +33,7 @@ from console.monitor.detect.ledger import Detector
 from console.monitor.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.monitor.diagnose.signatures import Clue, load_signatures
 from console.monitor.observe.record import FlightRecord
-from console.monitor.state import workload as client_log
+from console.monitor.state.client_metrics import workload as client_log
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
@@ -225,7 +225,9 @@ def test_every_symptom_has_detector_and_table_row(symptom: Symptom) -> None:
 def test_every_client_error_kind_has_pattern_and_template(complaint: ClientErrorKind) -> None:
     # PD errors have their own regular expression instead of a table entry.
     read = {kind for _, kind in client_log._ERROR_KIND_BY_TEXT} | {ClientErrorKind.PD_ERROR}
-    assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/monitor/state/workload.py"
+    assert complaint in read, (
+        f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/monitor/state/client_metrics/workload.py"
+    )
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].template, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 
 

@@ -138,7 +138,7 @@ def _show_prompt(app: ConsoleApp, text: str) -> None:
 
 
 def _spawn_revert() -> None:
-    from console.session.offline_revert import spawn_revert
+    from console.session.crash_recovery.offline_revert import spawn_revert
 
     spawn_revert()
 

@@ -26,7 +26,7 @@ from console.monitor.impact.lag import (
     list_cluster_outages,
 )
 from console.monitor.observe.supervised_source import run_concurrently
-from console.monitor.state.builtin_load import has_client, is_serving_load
+from console.monitor.state.client_metrics.builtin_load import has_client, is_serving_load
 from console.session.clients.application_controller import NotReadyError
 from console.session.clients.load_tool_controller import LoadToolError
 from console.suites.app.result import FaultTrial

@@ -228,7 +228,7 @@ class SqlTraffic(Struct, frozen=True):
     """Per-server TiDB traffic that has not been added to the cluster total yet.
 
     The servers are scraped at different times, so their counts are buffered until they can be summed over the same
-    period. See `monitor/state/sql_traffic.py`.
+    period. See `monitor/state/client_metrics/sql_traffic.py`.
     """
 
     servers: Mapping[str, SqlHistory] = EMPTY_MAPPING

@@ -33,9 +33,9 @@ from console.tikv.tls import TlsError
 from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
 
+from .crash_recovery.lab_supervisor import LabSupervisor, LeaseHeldError
 from .history.flight_recorder import Recording, remove_old_records
 from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
-from .lab_supervisor import LabSupervisor, LeaseHeldError
 from .live import Session
 from .options import Options
 from .resources import SessionResources

@@ -79,7 +79,7 @@ async def find_wanted_lab(options: Options, report_wait: Callable[[str], None] |
 async def preload_reverts(lab: Lab) -> None:
     """Load what this process needs to revert faults, including the kill switch's fallback for a hung UI."""
     await asyncio.to_thread(get_platform(lab).preload_reverts, lab.address)
-    await asyncio.to_thread(preload_modules, "console.session.offline_revert")
+    await asyncio.to_thread(preload_modules, "console.session.crash_recovery.offline_revert")
 
 
 async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:

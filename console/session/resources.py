@@ -23,8 +23,8 @@ from console.storage import Database
 from console.workloads.builtin.config import LoadConfig, start_load_process
 from console.workloads.consistency.config import CheckConfig, RunningClient, start_check_process
 
+from .crash_recovery.lab_supervisor import LabSupervisor
 from .history.flight_recorder import Recording
-from .lab_supervisor import LabSupervisor
 
 if TYPE_CHECKING:
     from console.workloads.app.probes import Application

@@ -36,7 +36,7 @@ from console.storage.audit_log import audit
 from console.storage.database import DATABASE_FILE, open_database
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 
-from .offline_revert import close_removed_lab, revert_faults_of
+from .crash_recovery.offline_revert import close_removed_lab, revert_faults_of
 
 OWNER_FILE = "owner"  # in a temporary lab's directory; locked by its console
 

@@ -15,7 +15,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Target
-from console.session.offline_revert import list_injections
+from console.session.crash_recovery.offline_revert import list_injections
 from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database

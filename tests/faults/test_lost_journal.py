@@ -20,7 +20,7 @@ from console.platforms.docker import commands as lab_commands
 from console.platforms.docker.faults.drift import find_drift
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
 from console.platforms.docker.lab import DockerLab
-from console.session.offline_revert import close_removed_lab
+from console.session.crash_recovery.offline_revert import close_removed_lab
 from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.journal import Journal

@@ -11,7 +11,7 @@ import pytest
 from console.cli import main
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
-from console.session.offline_revert import spawn_revert
+from console.session.crash_recovery.offline_revert import spawn_revert
 from console.util import installation
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import PACKAGE_ROOT

@@ -14,7 +14,7 @@ from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.platforms.docker.lab import DockerLab
-from console.session.offline_revert import list_injections, revert_labs
+from console.session.crash_recovery.offline_revert import list_injections, revert_labs
 from console.storage import Database
 from console.storage.labs import remember_lab
 from tests.conftest import SmallDisk

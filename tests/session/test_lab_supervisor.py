@@ -27,8 +27,8 @@ from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outco
 from console.model.session.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
-from console.session import lab_supervisor
-from console.session.lab_supervisor import LabSupervisor, LeaseHeldError
+from console.session.crash_recovery import lab_supervisor
+from console.session.crash_recovery.lab_supervisor import LabSupervisor, LeaseHeldError
 from console.storage import Database, StorageError, leases
 from console.storage.labs import has_run_in_progress
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
@@ -116,7 +116,7 @@ async def run_ticks(
 ) -> None:
     """Run the supervisor loop without delays until the condition holds."""
     count = 0
-    monkeypatch.setattr("console.session.lab_supervisor.RENEW_EVERY_S", 0.0)
+    monkeypatch.setattr("console.session.crash_recovery.lab_supervisor.RENEW_EVERY_S", 0.0)
 
     async def count_tick(_: float) -> None:
         nonlocal count
@@ -303,7 +303,7 @@ async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monk
 
     monkeypatch.setattr(orphans, "sweep", sweep)
     release_markers = AsyncMock()
-    monkeypatch.setattr("console.session.lab_supervisor.release_markers", release_markers)
+    monkeypatch.setattr("console.session.crash_recovery.lab_supervisor.release_markers", release_markers)
     session = FakeSession()
     supervisor = create_supervisor(db, FakeActor(live=(build_injection("mine", OWN_CONSOLE),)))
     await supervisor.claim_lease()

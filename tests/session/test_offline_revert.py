@@ -20,8 +20,8 @@ from console.platforms.docker import commands as lab_commands
 from console.platforms.docker import platform as docker_platform
 from console.platforms.docker.engine import EngineError, find_endpoints
 from console.platforms.docker.faults import orphans
-from console.session import offline_revert
-from console.session.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
+from console.session.crash_recovery import offline_revert
+from console.session.crash_recovery.offline_revert import RevertReport, arm_labs, list_injections, revert_labs
 from console.settings import Settings, get_config_path, get_state_dir
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit

@@ -27,8 +27,8 @@ from console.model.component import PLAIN_ROLES
 from console.model.platform import OpenError
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.lab import DockerLab
+from console.session.crash_recovery.offline_revert import revert_labs
 from console.session.factory import open_session
-from console.session.offline_revert import revert_labs
 from console.session.options import Options
 from console.storage import StorageError
 from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait_until_reverted

@@ -28,7 +28,7 @@ from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
 
 if TYPE_CHECKING:
-    from console.session.offline_revert import RevertReport
+    from console.session.crash_recovery.offline_revert import RevertReport
 
 
 def to_data(i: Injection) -> dict[str, Any]:
@@ -86,7 +86,7 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
     if forget and injection is None:
         raise CommandError("--forget requires an injection ID", ExitCode.USAGE)
     with pause_garbage_collection():
-        from console.session.offline_revert import find_injection, revert_labs
+        from console.session.crash_recovery.offline_revert import find_injection, revert_labs
     report = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
     set_exit_code(_choose_exit_code(report, LabCheck()))
     if not as_json:
@@ -135,7 +135,7 @@ def _check_labs(report: RevertReport, injection: str | None, forget: bool, clust
 def _find_foreign_faults(
     report: RevertReport, cluster_args: ClusterArgs, *, forget: str = "", only_lists: bool = False
 ) -> LabCheck:
-    from console.session.offline_check import check_labs
+    from console.session.crash_recovery.offline_check import check_labs
 
     cluster_values = {**cluster_args.platform, "project": cluster_args.project, "docker_host": cluster_args.docker_host}
     texts = {name: value for name, value in cluster_values.items() if isinstance(value, str)}
@@ -230,7 +230,7 @@ def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> in
 
     The cluster options select only where to look for other users' faults.
     """
-    from console.session.offline_revert import RevertReport, list_injections, read_damage_warnings
+    from console.session.crash_recovery.offline_revert import RevertReport, list_injections, read_damage_warnings
 
     rows = [to_data(injection) for injection in _run_with_journal(list_injections(everything))]
     damages = _run_with_journal(read_damage_warnings())
@@ -262,7 +262,7 @@ def _foreign_to_row(fault: ForeignFault) -> dict[str, Any]:
 @click.option("--project", metavar="NAME", help="Arm this project, if several are disarmed.")
 def arm(reason: str, project: str | None) -> int:
     """Allow injections again after the kill switch. The REASON is written to the audit log."""
-    from console.session.offline_revert import arm_labs
+    from console.session.crash_recovery.offline_revert import arm_labs
 
     messages = _run_with_journal(arm_labs(reason, project))
     if isinstance(messages, Refusal):

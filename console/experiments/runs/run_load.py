@@ -13,7 +13,7 @@ from console.model.fault import Refusal
 from console.model.injections.refusal_code import RefusalCode
 from console.model.session.session_api import RefusedError
 from console.monitor.impact.thresholds import STEADY_S
-from console.monitor.state.builtin_load import has_client, is_serving_load
+from console.monitor.state.client_metrics.builtin_load import has_client, is_serving_load
 from console.session.clients.load_tool_controller import LoadToolController, LoadToolError
 from console.session.live import Session
 

@@ -16,9 +16,9 @@ from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION
 from console.extras.advisor.tension_facts import load_trade_offs
 from console.model.incidents.diagnosis import Advice
 from console.model.view import View
+from console.session.crash_recovery.offline_check import check_labs
+from console.session.crash_recovery.offline_revert import list_injections, revert_labs
 from console.session.live import Session
-from console.session.offline_check import check_labs
-from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings
 from console.storage import StorageError
 from console.storage.audit_log.audit import AuditTrail

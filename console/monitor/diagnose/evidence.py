@@ -19,8 +19,8 @@ from console.monitor.detect.detectors.instances import RESTART_S
 from console.monitor.detect.detectors.path import NEARLY_CONSTANT
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.monitor.impact.thresholds import MIN_BASELINE_INTERVALS
+from console.monitor.state.client_metrics.workload import compare_throughput
 from console.monitor.state.pd import OLD_HEARTBEATS_S
-from console.monitor.state.workload import compare_throughput
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 

@@ -45,8 +45,9 @@ from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
-from . import application, builtin_load, engine, load_tool, pd, pd_stores, reads, servers, sql_evidence, workload
-from .fallback_throughput import add_check_interval, add_sql_intervals
+from . import engine, pd, pd_stores, reads, servers, sql_evidence
+from .client_metrics import application, builtin_load, load_tool, workload
+from .client_metrics.fallback_throughput import add_check_interval, add_sql_intervals
 from .probes import add_probe_response, drop_old_paths, fold_path
 from .servers import add_store
 

@@ -19,8 +19,9 @@ from console.util.input import caps
 from console.util.input.shapes import read_mapping
 from console.util.structs import replace
 
-from . import sql_evidence, sql_traffic
-from .fallback_throughput import add_sql_intervals, add_store_interval
+from . import sql_evidence
+from .client_metrics import sql_traffic
+from .client_metrics.fallback_throughput import add_sql_intervals, add_store_interval
 from .probes import record_contact
 
 # TiKV exports these counters only after their first event, so a missing counter means zero.

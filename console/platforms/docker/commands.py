@@ -18,7 +18,7 @@ from console.cli.options.scratch import (
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
-from console.session.offline_revert import close_removed_lab, revert_labs
+from console.session.crash_recovery.offline_revert import close_removed_lab, revert_labs
 from console.storage import StorageError
 from console.util.safe_output import clean_line
 from console.util.structs import replace

@@ -22,7 +22,7 @@ from console.model.scratch import parse_setting
 from console.model.servers.election_advice import recommend_for_pd, recommend_for_stores
 from console.model.session.session_api import RefusedError
 from console.monitor.detect.crashes import ExpectedExit, list_expected_exits
-from console.monitor.state.builtin_load import has_client
+from console.monitor.state.client_metrics.builtin_load import has_client
 from console.reports.results import Results
 from console.storage.runs import StoredRun, find_run
 from console.suites.checks import check_lifecycle

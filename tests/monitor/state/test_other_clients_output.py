@@ -6,7 +6,7 @@ import pytest
 
 from console.model.cluster import Cluster, Workload
 from console.model.observation import YCSB, Observation
-from console.monitor.state.workload import fold_line
+from console.monitor.state.client_metrics.workload import fold_line
 
 SYSBENCH = "[ {t}s ] thds: 8 tps: 50.00 qps: 1000.00 (r/w/o: 700.00/200.00/100.00) lat (ms,95%): 31.00 err/s: 0.50"
 GO_TPC = "[Current] {op} - Takes(s): 10.0, Count: 500, TPM: 3000.0, Sum(ms): 8000.0, Avg(ms): 16.0, 50th(ms): 14.0"

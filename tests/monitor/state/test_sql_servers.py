@@ -16,7 +16,7 @@ from console.model.observation import DOCKER, YCSB, Observation, build_instance_
 from console.model.results.measures import measure_cluster
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.tidb_metrics import reduce_sql_metrics
-from console.monitor.state.builtin_load import is_serving_load
+from console.monitor.state.client_metrics.builtin_load import is_serving_load
 from console.monitor.state.fold import fold, fold_all
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
 from console.tikv.command_line import find_bound_port, find_program_role

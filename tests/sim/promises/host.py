@@ -29,7 +29,8 @@ from console.cli.main import cli
 from console.faults import watchdog
 from console.faults.revert import watchdog_process
 from console.monitor.observe.host_pressure import HostSource
-from console.session import factory, lab_opening, offline_check
+from console.session import factory, lab_opening
+from console.session.crash_recovery import offline_check
 from console.sim.physics.world import World
 from console.storage import leases
 from console.util.virtual_time import VirtualLoop

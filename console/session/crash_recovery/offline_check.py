@@ -24,6 +24,8 @@ from console.model.platform import (
     list_platform_names,
     load_traits,
 )
+from console.session.lab_opening import find_wanted_lab
+from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.audit_log.audit import AuditTrail
@@ -33,9 +35,7 @@ from console.storage.labs import KnownLab
 from console.tikv.tls import TlsError
 from console.util.own_process import describe_operator
 
-from .lab_opening import find_wanted_lab
 from .offline_revert import RevertReport, list_shared_labs, load_revert_settings, open_known_lab
-from .options import Options
 
 _Inspect = Callable[[Lab], Awaitable[LabCheck]]
 
