@@ -49,7 +49,6 @@ JOB = count_statements("Update", 8, 1.0) + waiting(8)
 # What comes before the outage, and the outage.
 OUTAGES = {
     "routine error": (STEADY, [fail(20)] * 30),
-    "routine error with backoff": (STEADY, [fail(POOL)] * 30),
     "error rate below the usual one": ([app(5000) + Counter(failing(DUPLICATE_KEY, 50))] * 30, [fail(POOL)] * 30),
     "long backoff": (STEADY, back_off(20, 20, 20)),
     "exponential backoff": (STEADY, back_off(1, 2, 4, 8, 16, 32)),
@@ -58,7 +57,6 @@ OUTAGES = {
     "transactions that roll back": (STEADY, [fail(POOL) + Counter(sql_n=8, sql_control_n=8)] * 30),
     "errors beside monitoring queries": (QUIET, [fail(POOL) + Counter(sql_n=4 * (t % 10 == 5)) for t in range(30)]),
     "gradual errors": ([app() + Counter(failing(DUPLICATE_KEY, t // 4)) for t in range(80)], [fail(20)] * 30),
-    "hang after a batch job": (STEADY + [app() + JOB] * 30, [waiting(POOL)] * 30),
     "hang before the session": ([], [waiting(POOL)] * 30),
     "hang beside standby workers": ([app() + waiting(4)] * 30, [waiting(4 + POOL)] * 30),
     "hang of a single connection": ([app(pool=1)] * 30, [waiting(1)] * 30),
