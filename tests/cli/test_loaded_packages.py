@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -20,37 +21,19 @@ print(json.dumps([code, sorted(set(sys.modules) - before)]))
 """
 # The subpackages of `console` that each command may import.
 BASE_PACKAGES = {
-    "boundary",
-    "cli",
-    "extras",
-    "faults",
-    "impact",
-    "log",
-    "model",
-    "util",
-    "observe",
-    "platforms",
-    "session",
-    "settings",
+    *("cli", "extras", "faults", "log", "model", "platforms", "session", "settings", "storage", "tikv", "util"),
+    *("monitor", "monitor.impact", "monitor.observe"),
 }
 PACKAGES_BY_COMMAND = {
-    "inject kill tikv1": {*BASE_PACKAGES, "storage", "tikv", "cluster"},
-    "revert": {*BASE_PACKAGES, "storage", "tikv", "consistency"},
+    "inject kill tikv1": {*BASE_PACKAGES, "monitor.state"},
+    "revert": {*BASE_PACKAGES, "workloads", "workloads.consistency"},
     "status": {
         *BASE_PACKAGES,
-        "application",
-        "load_tools",
-        "tidb",
-        "storage",
-        "tikv",
-        "cluster",
-        "consistency",
-        "builtin_load",
-        "detect",
-        "diagnose",
-        "experiments",
+        *("experiments", "tidb", "monitor.state", "monitor.detect", "monitor.diagnose"),
+        *("workloads", "workloads.app", "workloads.builtin", "workloads.consistency", "workloads.tools"),
     },
 }
+PACKAGE = re.compile(r"console\.((?:monitor\.|workloads\.)?\w+)")
 HEAVY_LIBRARIES = {
     "textual",
     "rich",
@@ -75,7 +58,7 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             code, modules = json.loads(result.stdout.splitlines()[-1])
 
             assert code in (0, 1), result.stderr  # `status` exits with 1 while the cluster is degraded.
-            assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
+            assert {match[1] for match in map(PACKAGE.match, modules) if match} <= allowed, words
             libraries = {name.split(".")[0] for name in modules}
             assert not libraries & HEAVY_LIBRARIES, words
             if words != "revert":  # It needs the SDK for the helper containers that look for leftover faults.

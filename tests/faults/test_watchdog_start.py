@@ -62,7 +62,8 @@ async def test_watchdog_start_failure_raises(tmp_path: Path, monkeypatch: pytest
 FORKING_COMMAND = """
 import asyncio, os, sys
 from pathlib import Path
-from console.faults import watchdog, watchdog_process
+from console.faults import watchdog
+from console.faults.revert import watchdog_process
 from console.storage import Database
 
 async def hand_over():

@@ -25,13 +25,13 @@ def answer_with_inventions(request: object) -> str:
 def test_evaluation_has_sixty_questions_with_answers() -> None:
     questions = [question for world in load_worlds() for question in world.question]
     assert len(questions) == 60
-    assert all(question.says for question in questions)
+    assert all(question.required for question in questions)
     assert {question.mode for question in questions if question.mode} <= load_modes().keys()
 
 
 def test_evaluation_has_ninety_everyday_and_thirty_held_out_questions() -> None:
-    everyday = {question.asks for world in load_worlds(EVERYDAY_GROUP) for question in world.question}
-    held_out = {question.asks for world in load_worlds(HELD_OUT_GROUP) for question in world.question}
+    everyday = {question.text for world in load_worlds(EVERYDAY_GROUP) for question in world.question}
+    held_out = {question.text for world in load_worlds(HELD_OUT_GROUP) for question in world.question}
     assert len(everyday) == 90
     assert len(held_out) == 30
     assert not everyday & held_out
@@ -39,7 +39,9 @@ def test_evaluation_has_ninety_everyday_and_thirty_held_out_questions() -> None:
 
 @pytest.mark.thorough
 def test_rules_answer_the_evaluation_questions() -> None:
-    wrong = [(score.asks, score.wrong) for score in score_advisor(QUICK_WORLDS, Settings()) if not score.right]
+    wrong = [
+        (score.question, score.mistakes) for score in score_advisor(QUICK_WORLDS, Settings()) if not score.is_correct
+    ]
     assert not wrong
 
 
@@ -49,11 +51,13 @@ def test_a_model_that_keeps_to_the_facts_passes_and_one_that_invents_fails(monke
     monkeypatch.setenv("ANTHROPIC_API_KEY", "sk-ant-canary-0123456789")
     worlds = [world for world in QUICK_WORLDS if world.name == "02-frozen"]
     wrong = [
-        (score.asks, score.wrong) for score in score_advisor(worlds, Settings(), answer_from_facts) if not score.right
+        (score.question, score.mistakes)
+        for score in score_advisor(worlds, Settings(), answer_from_facts)
+        if not score.is_correct
     ]
 
     assert not wrong
 
     invented = score_advisor(worlds, Settings(), answer_with_inventions)
-    assert not any(score.right for score in invented)
-    assert all("made up: tikv9, T99, 4,711" in score.wrong for score in invented)
+    assert not any(score.is_correct for score in invented)
+    assert all("made up: tikv9, T99, 4,711" in score.mistakes for score in invented)
