@@ -33,10 +33,10 @@ async def test_pings_diagnose_latency_and_loss_and_leave_nothing_behind(lab_env:
 
         assert await session.wait_until(has_baseline, DEADLINE_S)
         for fault, target in (("latency", "tikv1"), ("loss", "pd0")):  # pd0 is also an origin of the pings
-            await session.inject(InjectionRequest(fault, target))
+            await session.operations.inject(InjectionRequest(fault, target))
             is_named = await session.wait_until(partial(is_diagnosed, fault, target), DEADLINE_S)
             assert is_named, session.view().verdicts
-            await session.revert_all("test", disarm=False)
+            await session.operations.revert_all("test", disarm=False)
         await session.close("the test is over")
 
     assert not lab_env.run_docker_now("ps", "-aq", "--filter", "label=chaos-console.injection=ping")
