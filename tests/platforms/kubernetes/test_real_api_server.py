@@ -83,7 +83,9 @@ async def wait_for_doctor(*, missing_rules: list[str]) -> None:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
 
     async def remedies_match() -> bool:
-        remedies = [check.remedy for check in await check_all(lab) if check.ok is False]
+        failures = [check for check in await check_all(lab) if check.ok is False]
+        # Without permission for the pod proxy, the routes to the servers fail too.
+        remedies = [check.remedy for check in failures if check.name != "routes" or not missing_rules]
         return len(remedies) == len(missing_rules) and all(rule in "".join(remedies) for rule in missing_rules)
 
     try:
