@@ -206,7 +206,7 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
 def _may_follow_pd_failover(findings: list[Finding], incident: Incident, cluster: Cluster) -> bool:
     """Return whether a store has only been slow to find PD's new leader, which may predate the session."""
     elections = (each.cleared or cluster.t for each in incident.findings if each.symptom is Symptom.LEADER_LOST)
-    due_at = max(elections, default=0.0) + OLD_HEARTBEATS_S
+    due_at = max([*elections, cluster.leader_changed or 0.0, cluster.pd_resumed or 0.0]) + OLD_HEARTBEATS_S
     return bool(findings) and all(
         (each.symptom is Symptom.PD_LOST or SYMPTOMS[each.symptom].signal is Signal.HEARTBEATS)
         and (each.cleared or cluster.t) < due_at
