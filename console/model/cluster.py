@@ -325,6 +325,7 @@ class OutageState(Struct, frozen=True):
     earlier: tuple[Outage, ...] = ()  # the latest confirmed ones
     served: tuple[TrafficSample, ...] = ()  # the latest intervals with successes
     standing_sessions: float = 0.0  # those that wait even while clients are served, such as standby workers
+    waiting_since: float = math.inf  # since when more have waited without any success, but too few for an outage
     healthy_s: float = 0.0
     healthy_failed_logins: float = 0.0  # during `healthy_s`
     tolerated_logins: float = 0.0  # how many more can fail because of health checks

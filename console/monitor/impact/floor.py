@@ -9,6 +9,7 @@ a failed login beyond those of health checks, or a waiting session beyond those 
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
@@ -75,7 +76,7 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     outage = state.current
     if outage is None:
         usual_logins_per_s = state.healthy_failed_logins / max(1.0, state.healthy_s)
-        first_at = _find_first_attempt(state.served, began)
+        first_at = min(_find_first_attempt(state.served, began), max(state.waiting_since, began - HOLD_S))
         outage = Outage(first_at, first_at, began, _find_min_waiting(state, began), usual_logins_per_s)
 
     attempts = interval.errors + failed_logins
@@ -172,9 +173,12 @@ def _learn_sessions(state: OutageState, interval: TrafficSample) -> OutageState:
     standing_sessions = min(state.standing_sessions, interval.sessions.in_flight)
     if interval.count:
         served = (*served, interval)[-MIN_BASELINE_INTERVALS:]
-        if len(served) > 1 and _has_client(served, interval.t):  # A hang may have begun in the only one.
-            standing_sessions = median(each.sessions.unfinished for each in served)
-    return replace(state, served=served, standing_sessions=standing_sessions)
+        if len(served) > 1 and _has_client(served, interval.t):  # A hang may have begun in most of a few.
+            unfinished = [each.sessions.unfinished for each in served]
+            standing_sessions = median(unfinished) if len(served) == MIN_BASELINE_INTERVALS else min(unfinished)
+    is_waiting = not interval.count and interval.sessions.waiting >= standing_sessions + 0.5
+    waiting_since = min(state.waiting_since, interval.t - interval.seconds) if is_waiting else math.inf
+    return replace(state, served=served, standing_sessions=standing_sessions, waiting_since=waiting_since)
 
 
 def _learn_health_checks(state: OutageState, interval: TrafficSample, count: float) -> OutageState:

@@ -155,6 +155,8 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((800419, 801675), id="an outage begins before there is a baseline"),
         pytest.param((801288, 801600), id="batch jobs run during a hang"),
         pytest.param((800245, 801991), id="TiDB is lost during an outage"),
+        pytest.param((900098,), id="a hang begins with one session"),
+        pytest.param((901095,), id="stores return to PD after its quorum loss"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
