@@ -190,7 +190,10 @@ class HttpResponse(Struct, frozen=True):
         if status in NOT_FORWARDED_STATUSES:
             return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not forward the request")[:200])
         if 200 <= status < 300:
-            return HttpResponse(Reach.OK, status, body, "", rtt_ms, resent, path_ms, data.get("loopback") is True)
+            is_loopback = data.get("loopback") is True
+            return HttpResponse(
+                Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms, is_loopback=is_loopback
+            )
         return HttpResponse(
             Reach.ERROR, status, body, detail=str(body)[:200], rtt_ms=rtt_ms, resent=resent, path_ms=path_ms
         )

@@ -32,10 +32,10 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("reads", parts.reading.run())
         parts.tasks.start("signatures", asyncio.to_thread(load_tables))  # The files may be gone by the first incident.
         if parts.resources.actor is not None:
-            parts.tasks.start("preload", preload_reverts(parts.resources.actor.lab))
-        if parts.resources.actor is not None and not parts.resources.read_only:
             lab = parts.resources.actor.lab
-            parts.tasks.start("network", get_platform(lab).measure_network(lab, _build_network_watch(parts)))
+            parts.tasks.start("preload", preload_reverts(lab))
+            if not parts.resources.read_only:
+                parts.tasks.start("network", get_platform(lab).measure_network(lab, _build_network_watch(parts)))
     if parts.resources.actor is not None and not parts.resources.embedded:
         parts.tasks.start("load of others", parts.builtin_load.hear_others())
     if parts.resources.owns_injections and parts.resources.actor is not None:

@@ -77,8 +77,10 @@ class PingSource:
         if self._clock.now() < self._retry_at or not any(map(self._watch.is_behind_proxy, servers)):
             return
         for origin in _sort_origins(servers):
+            if len(self._pinged) >= ORIGIN_COUNT or origin.id in self._pinged:
+                continue
             peers = _find_peers(origin, servers)
-            if len(self._pinged) < ORIGIN_COUNT and len(peers) >= MIN_LINKS and origin.id not in self._pinged:
+            if len(peers) >= MIN_LINKS:
                 self._pinged[origin.id] = origin, peers
                 self._tasks.start(origin.id, self._ping_from(origin, peers))
 

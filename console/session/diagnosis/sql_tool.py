@@ -38,6 +38,7 @@ class SqlTool:
             cluster = self._get_cluster()
             inspection = cluster.sql.inspection
             if inspection is None or (age_s := cluster.t - inspection.t) >= INSPECTION_PERIOD_S:
-                inspection, age_s = await self._inspect(), 0.0
+                inspection = await self._inspect()
+                age_s = 0.0
         lines = (f"inspected {age_s:.0f}s ago", *describe_inspection(inspection, MAX_ITEMS // 2))
         return "\n".join(clean_line(line, 300) for line in lines)

@@ -73,10 +73,10 @@ def test_pod_of_the_same_name_in_another_namespace_is_another_server(address: st
 async def test_pd_identifies_pods_without_a_cluster_id_label(server: SimServer, kube: KubeServer) -> None:
     def add_tidbclusters() -> None:
         store = kube.state.objects["pods"]["tikv2"]
-        for name, project in (("tikv2", "joined"), ("stranger", "unrelated")):
+        for name, project in (("tikv2", "joined"), ("unrelated-tikv", "unrelated")):
             labels = {**store["metadata"]["labels"], CLUSTER_LABEL: project}
             pod = {**store, "metadata": {"name": name, "uid": name, "labels": labels}}
-            if name == "stranger":
+            if name == "unrelated-tikv":
                 pod |= {"spec": {"containers": []}, "status": {}}
             kube.state.put("pods", pod)
 
@@ -85,8 +85,8 @@ async def test_pd_identifies_pods_without_a_cluster_id_label(server: SimServer, 
     try:
         names = {each.name for each in await lab.list_instances()}
         assert {"pd0", "tikv0", "tikv2"} <= names
-        assert "stranger" not in names
-        assert await lab.inspect_instance("stranger") is not None  # as a revert needs, whatever PD says
+        assert "unrelated-tikv" not in names
+        assert await lab.inspect_instance("unrelated-tikv") is not None  # as a revert needs, whatever PD says
     finally:
         await lab.disconnect()
 

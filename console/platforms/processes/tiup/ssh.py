@@ -221,8 +221,10 @@ class SshShell(Shell):
             return
         exit_command = self._build_command("-O", "exit", "--", self.host)
         # Take ownership before the first await, so that a concurrent call has nothing left to close.
-        folder, cleanup_fd = self._folder, self._cleanup_fd
-        self._folder, self._cleanup_fd = "", -1
+        folder = self._folder
+        cleanup_fd = self._cleanup_fd
+        self._folder = ""
+        self._cleanup_fd = -1
         try:
             with contextlib.suppress(OSError, TimeoutError):
                 async with asyncio.timeout(DEADLINE_S):
