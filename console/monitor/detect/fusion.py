@@ -307,6 +307,7 @@ class _CauseRank(NamedTuple):
     """The sort key for choosing among the causes that match an episode."""
 
     is_later: bool  # prefer causes that began before the episode
+    lacks_own_fact: bool  # a fact about the server itself outranks a neighbor's similar symptoms
     relation: Relation
     is_elsewhere: bool  # the cause is on another component
     is_apart: bool  # the onsets are too far apart to be simultaneous
@@ -373,8 +374,10 @@ def _rank_cause(cause: Cause, episode: Episode, relation: Relation) -> _CauseRan
     is_apart = abs(later_s) > root.row.timing.slack_s
     # A cause known only from client symptoms must not outrank a cause with a known component.
     is_vague = not cause.components and root.strength is EvidenceStrength.SHARED_EFFECT
+    is_own_fact = cause.is_reported and episode.finding.component in cause.components
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_remainder,
+        lacks_own_fact=not (is_own_fact and relation is not Relation.AFTERMATH),
         relation=max(relation, Relation.EFFECT) if is_vague else relation,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,

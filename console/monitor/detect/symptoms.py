@@ -362,7 +362,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.PD, _LEADER_TRANSFER, side_effect_of=_RAFT_KINDS | Kind.SETTING,
         template="{its} leaders moved to {detail}"),
     Symptom.LEADER_GONE: _hint(
-        Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="requests forwarded to {it} [fail|failed]"),
+        Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="requests forwarded to the leader [fail|failed]"),
     Symptom.CLOSING: _hint(
         Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="{it} [is|was] starting or shutting down"),
     Symptom.ALL_BUSY: _hint(

@@ -20,6 +20,7 @@ from .thresholds import (
     BASELINE_S,
     CATCH_UP_S,
     DEGRADED_SHARE,
+    ERROR_RATE_RATIO,
     GAP_SHARE,
     HOLD_S,
     MAX_JITTER_S,
@@ -30,6 +31,7 @@ from .thresholds import (
     MIN_BURST_SIGMAS,
     MIN_CLIENT_OPS,
     MIN_MISSED_OPERATIONS,
+    MIN_MISSED_SIGMAS,
     RELEARN_S,
     STALL_SHARE,
 )
@@ -90,6 +92,15 @@ class RatedSample(Struct, frozen=True):
     def failures(self) -> int:
         """The error count from the report or from the printed error codes, whichever is greater."""
         return max(self.errors, count_errors(self.error_codes) if self.error_codes else 0)
+
+    @property
+    def has_excess_errors(self) -> bool:
+        if not self.errors and not self.error_codes:
+            return False
+        if self.is_in_outage or self.baseline.errors_per_s is None:
+            return self.is_in_outage or not self.ops
+        expected = self.baseline.errors_per_s * self.seconds
+        return self.failures > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
 
     @property
     def missed_s(self) -> float:
@@ -238,12 +249,20 @@ class Rater(Struct):
             self.baseline = Baseline()
             return
         latencies = [sample.latency_ms for sample in current if sample.latency_ms is not None]
-        errors = sum(sample.failures for sample in samples)
+        errors = _count_usual_errors(samples)
         dispersion = _measure_dispersion(samples, ops)
         has_lulls = any(
             each.ops * each.seconds < MIN_MISSED_OPERATIONS or each.ops <= GAP_SHARE * ops for each in current
         )
         self.baseline = Baseline(ops, median(latencies) if latencies else None, errors / seconds, dispersion, has_lulls)
+
+
+def _count_usual_errors(samples: Sequence[RatedSample]) -> int:
+    """Leave out new errors until they have lasted as long as a new throughput takes to become the median."""
+    failing = [sample for sample in samples if sample.has_excess_errors]
+    if failing and failing[-1].ended - failing[0].began >= BASELINE_S / 2:
+        failing = []
+    return sum(sample.failures for sample in samples) - sum(sample.failures for sample in failing)
 
 
 def _is_burst(sample: RatedSample) -> bool:

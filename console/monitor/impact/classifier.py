@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator, Sequence
 from itertools import dropwhile, pairwise, takewhile
 from statistics import median
@@ -16,7 +15,6 @@ from .baseline import RatedSample
 from .stalls import Samples, bridge_stalls, find_stalls, is_significant, select_inside, select_overlapping
 from .thresholds import (
     DEGRADED_SHARE,
-    ERROR_RATE_RATIO,
     HIGH_LATENCY_MARGIN_MS,
     HIGH_LATENCY_RATIO,
     HOLD_S,
@@ -132,8 +130,8 @@ def _find_failures(samples: Samples, source: Source) -> list[ImpactPeriod]:
     now = samples[-1].ended
     periods = []
     # An outage joins the errors of a client that backs off.
-    for series in _group_samples(samples, lambda each: each.is_in_outage or _has_excess_errors(each), MAX_ERROR_GAP_S):
-        failed = [sample for sample in series if _has_excess_errors(sample)]
+    for series in _group_samples(samples, lambda each: each.is_in_outage or each.has_excess_errors, MAX_ERROR_GAP_S):
+        failed = [sample for sample in series if sample.has_excess_errors]
         if not failed:
             continue
         group = select_overlapping(series, Period(failed[0].began, failed[-1].ended))
@@ -199,15 +197,6 @@ def _has_high_latency(sample: RatedSample) -> bool:
         sample.latency_ms > HIGH_LATENCY_RATIO * baseline_ms
         and sample.latency_ms > baseline_ms + HIGH_LATENCY_MARGIN_MS
     )
-
-
-def _has_excess_errors(sample: RatedSample) -> bool:
-    if not sample.errors and not sample.error_codes:
-        return False
-    if sample.is_in_outage or sample.baseline.errors_per_s is None:
-        return sample.is_in_outage or not sample.ops
-    expected = sample.baseline.errors_per_s * sample.seconds
-    return sample.failures > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
 
 
 def _build_period(impact_type: ImpactType, source: Source, samples: Samples) -> ImpactPeriod:

@@ -219,6 +219,8 @@ def _measure_edge(outward: Samples) -> float:
     if not outward:
         return 0.0
     edge = outward[0]
+    if edge.baseline.ops is None and len(outward) > 1 and outward[1].ops:
+        return edge.seconds * max(0.0, 1 - edge.ops / outward[1].ops)
     level = min(1.0, outward[1].share) if len(outward) > 1 else 1.0
     if level <= max(edge.share, STALL_SHARE):
         return 0.0

@@ -77,7 +77,7 @@ def _choose_servers(watch: NetworkWatch) -> list[InstanceFacts]:
 
 def attribute_loss(samples: Sequence[Mapping[str, Counters]]) -> dict[str, int]:
     """Return each server's latest retransmissions, or 0 unless it has retransmitted a larger share than all others."""
-    series_by_name = {name: [sample[name] for sample in samples if name in sample] for name in samples[-1]}
+    series_by_name = {name: _list_since_restart(samples, name) for name in samples[-1]}
     series_by_name = {name: series for name, series in series_by_name.items() if series[-1].sent > series[0].sent}
     shares = {
         name: (series[-1].retransmitted - series[0].retransmitted) / (series[-1].sent - series[0].sent)
@@ -91,6 +91,16 @@ def attribute_loss(samples: Sequence[Mapping[str, Counters]]) -> dict[str, int]:
         latest_count = max(0, series[-1].retransmitted - series[-2].retransmitted)
         lost_packets[name] = latest_count if stands_out and is_connected else 0
     return lost_packets
+
+
+def _list_since_restart(samples: Sequence[Mapping[str, Counters]], name: str) -> list[Counters]:
+    """A replaced pod keeps its name, but its counters start at zero."""
+    series = list[Counters]()
+    for counters in (sample[name] for sample in samples if name in sample):
+        if series and counters.sent < series[-1].sent:
+            series = []
+        series.append(counters)
+    return series
 
 
 def parse_counters(text: str) -> Counters | None:

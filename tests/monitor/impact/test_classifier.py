@@ -174,6 +174,11 @@ def test_errors_above_the_baseline_count_as_impact() -> None:
     assert summarize_impact(summarize(cluster, began=FAULT_AT + 40)) == "clients had 600 errors"
 
 
+def test_first_errors_of_a_failure_do_not_become_the_baseline() -> None:
+    cluster = build_cluster([100] * 40, errors=[0] * 5 + [8] * 7 + [1] * 20 + [0] * 8)
+    assert summarize_impact(summarize(cluster, began=FAULT_AT + 12)) == "clients had 76 errors"
+
+
 def test_a_gap_in_the_reports_is_not_measured() -> None:
     cluster = build_cluster([100] * 30)
     intervals = tuple(each for each in cluster.workload.intervals if not FAULT_AT + 2 < each.t < FAULT_AT + 20)

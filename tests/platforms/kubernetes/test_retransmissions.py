@@ -50,3 +50,10 @@ def test_replaced_pod_has_no_result() -> None:
     after = dict.fromkeys(SERVERS[:2], Counters(10, 5, 5))
 
     assert attribute_loss([{"tikv0": Counters(5000, 0, 0)}, after]) == {}
+
+
+def test_counters_of_a_replaced_pod_are_not_compared_with_those_of_the_old_one() -> None:
+    series = [Counters(1000, 0, 0), Counters(100, 50, 9), Counters(1100, 51, 10)]
+    samples = [{"tikv0": each, "tikv1": Counters(1000 * index, 0, 0)} for index, each in enumerate(series)]
+
+    assert attribute_loss(samples) == {"tikv0": 0, "tikv1": 0}

@@ -157,6 +157,10 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((800245, 801991), id="TiDB is lost during an outage"),
         pytest.param((900098,), id="a hang begins with one session"),
         pytest.param((901095,), id="stores return to PD after its quorum loss"),
+        pytest.param((901147,), id="a server is paused as its neighbor is partitioned"),
+        pytest.param((901409,), id="a cut link fails one probe long before the others"),
+        pytest.param((900728,), id="errors begin before their incident and then thin out"),
+        pytest.param((900404,), id="a hang begins between slow scrapes without a baseline"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:

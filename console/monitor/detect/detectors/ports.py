@@ -45,7 +45,9 @@ class PortDetector(Detector):
             if symptom is not None and reachability is Reachability.RESPONDING:
                 ledger.clear(symptom, name, find_last_response(cluster, name))
             elif symptom is not None and _is_current(probe, cluster) and not _is_engine_down(direct, probe, cluster):
-                ledger.report(symptom, name, _find_onset(symptom, name, probe, cluster))
+                onset = _find_onset(symptom, name, probe, cluster)
+                if not probe.reach.timed_out or ledger.noise.has_contact_since(onset):
+                    ledger.report(symptom, name, onset)
 
             if not ledger.active:  # fast path: there is no finding to clear or refine
                 continue
