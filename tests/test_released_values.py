@@ -11,10 +11,10 @@ import msgspec
 import pytest
 
 from console.model.component import Role
-from console.model.health.state_value import StateValue
 from console.model.incidents.diagnosis import DiagnosisScore
 from console.model.incidents.ticket import format_end, parse_lost_operations
 from console.model.labeled_enum import LabeledEnum
+from console.monitor.impact.state_value import StateValue
 
 # Maps the import path of a module or class to {constant name: released value}.
 RELEASED = tomllib.loads(Path(__file__).with_name("released_values.toml").read_text())

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any
 
+from console.faults.versions import VOLATILE_SETTINGS, parse_version
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.servers.versions import VOLATILE_SETTINGS, parse_version
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.monitor.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 from console.util.input.shapes import read_mapping

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from console.faults.versions import list_limitations
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.servers.versions import list_limitations
 from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 

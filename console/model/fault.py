@@ -170,7 +170,7 @@ class InjectionRequest(Struct, frozen=True):
     alongside: tuple[str, ...] = ()  # extends `exceed_limit`: the faulted components that the user saw when confirming
     servers: tuple[
         str, ...
-    ] = ()  # the members of a site from `model/servers/sites.py`, which the selector cannot resolve
+    ] = ()  # the members of a site from `faults/safety/sites.py`, which the selector cannot resolve
     is_secret: bool = False  # other users are not shown the fault's type and targets
 
 

@@ -13,7 +13,6 @@ from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, is_instance_source
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
-from console.model.error_text import describe_failure
 from console.model.fault import Outcome
 from console.model.injections.fault_record import FaultRecord
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
@@ -32,6 +31,7 @@ from console.model.vocabulary import Symptom
 from console.monitor.impact.lag import (
     describe_lag,
 )
+from console.util.error_text import describe_failure
 from console.util.formatting import pluralize
 from console.util.input.shapes import read_mapping
 from console.util.private_text import hide_private

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from console.model.sql.sql_activity import SqlDriver, SqlTable, StatementGroup
+from console.tidb.sql_activity import SqlDriver, SqlTable, StatementGroup
 
 from .sql_pool import SqlSession
 from .sql_probe import OWN_ALIAS

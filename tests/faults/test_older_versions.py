@@ -9,8 +9,8 @@ import pytest
 from console.faults.lab import Lab
 from console.faults.pd import admin, slow_store_eviction
 from console.faults.version_check import check_versions
+from console.faults.versions import GRACEFUL_SHUTDOWN, VOLATILE_SETTINGS
 from console.model.platform import PlatformError
-from console.model.servers.versions import GRACEFUL_SHUTDOWN, VOLATILE_SETTINGS
 from console.monitor.observe.tidb_metrics import count_store_requests
 from console.tikv.pd_client import PdResponse
 from console.tikv.pd_responses import reduce_election

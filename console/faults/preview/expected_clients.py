@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from console.faults.pd.leader_handover import EVICT
 from console.faults.safety.guard import GuardInput, list_at_risk
+from console.faults.versions import GRACEFUL_SHUTDOWN
 from console.model.component import Role, format_names
 from console.model.fault import Effect, Fault
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.results.measures import map_leader_counts
 from console.model.servers.election_advice import format_range
 from console.model.servers.election_settings import find_deciding, read_pd_settings, read_raft_settings
-from console.model.servers.versions import GRACEFUL_SHUTDOWN
 
 from .expected_effect import is_slowdown_expected
 

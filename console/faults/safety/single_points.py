@@ -6,6 +6,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 
+from console.faults.safety.sites import list_site_levels
+from console.faults.safety.sql_redundancy import find_lost_sql_tier
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, VOTING_ROLES, Role, format_names, natural_sort_key
 from console.model.health.quorum import QuorumLoss, build_planned_quorums, build_quorums
@@ -13,8 +15,6 @@ from console.model.servers.domains import Domain, DomainType
 from console.model.servers.failure_domains import list_failure_domains, list_location_labels
 from console.model.servers.locations import apply_hierarchy, list_domains, map_locations, map_platform_zones
 from console.model.servers.placement import Placement, RegionPeers
-from console.model.servers.sites import list_site_levels
-from console.model.sql.sql_redundancy import find_lost_sql_tier
 from console.tikv.address import get_host
 
 

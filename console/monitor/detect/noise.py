@@ -18,8 +18,8 @@ from console.model.health.reachability import (
 )
 from console.model.incidents.incident import Finding
 from console.model.observation import Reach
-from console.model.sql.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.model.vocabulary import Symptom, Trait
+from console.monitor.detect.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.monitor.state.pd import OLD_HEARTBEATS_S, has_current_leader_response
 
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal

@@ -38,12 +38,12 @@ from console.model.health.component_status import (
     read_component_status,
 )
 from console.model.health.region_health import RegionHealth, evaluate_regions
-from console.model.health.state_value import StateValue
 from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.diagnosis import SEVERITIES, Diagnosis
 from console.model.incidents.incident import Incident
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.impact.state_value import StateValue
 from console.util.formatting import format_duration
 from console.util.structs import replace
 

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from console.model.application import Period
 from console.model.clients import traffic_source
 from console.model.clients.client_impact import ClientImpact, Measurement, TrafficHistory
-from console.model.clients.probe_errors import ProbeCounts
 from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods, subtract_periods
 from console.model.incidents.incident import Incident
 from console.model.load_tool import ToolDowntime
 from console.model.vocabulary import Trait
+from console.monitor.impact.probe_errors import ProbeCounts
 from console.util.structs import replace
 
 from .merging import add_probe_periods, interpret_server_periods

@@ -10,11 +10,11 @@ from typing import TypeVar
 
 from console.model.application import PROBES_PER_S, ApplicationState, Period
 from console.model.clients.client_impact import Measurement
-from console.model.clients.probe_errors import ProbeCounts, discount_baseline_errors
 from console.model.clients.reads import ReadRound
 from console.model.cluster import Outage, OutageState, TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import count_errors
+from console.monitor.impact.probe_errors import ProbeCounts, discount_baseline_errors
 from console.util.structs import replace
 
 from . import sources

@@ -18,10 +18,10 @@ from console.faults.scratch.start_failure import describe_start_failure
 from console.model.clients.ycsb_keys import find_split_keys
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
-from console.model.labs.lab_readiness import LabStage, LabWait, find_wait
 from console.model.labs.lab_sizing import estimate_lab_memory, format_megabytes
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
+from console.platforms.docker.lab_readiness import LabStage, LabWait, find_wait
 from console.session.live import Session
 from console.settings import get_state_dir
 from console.tikv.key_encoding import encode_key

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from console.experiments.hardening import advise_on_data
 from console.model.application import DataStatus, ProbeErrorKind
 from console.model.result_summary import Advice, Suggestion
-from console.model.sql.sql_activity import SqlDriver
+from console.tidb.sql_activity import SqlDriver
 from console.util.formatting import format_sentence, join_words
 
 from .result import FaultTrial, Survival

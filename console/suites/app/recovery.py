@@ -12,7 +12,6 @@ from msgspec import Struct
 
 from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.clients.client_impact import ClientImpact
-from console.model.clients.probe_errors import ProbeCounts, count_probes, has_sustained_errors
 from console.model.cluster import Cluster
 from console.model.impact_periods import clip_periods
 from console.monitor.impact.lag import (
@@ -27,6 +26,7 @@ from console.monitor.impact.lag import (
     list_outages,
     list_stalls,
 )
+from console.monitor.impact.probe_errors import ProbeCounts, count_probes, has_sustained_errors
 from console.monitor.impact.thresholds import MAX_APP_SILENCE_S
 from console.util.formatting import format_duration
 

@@ -12,7 +12,7 @@ from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
-from console.model.sql.sql_activity import SqlDriver
+from console.tidb.sql_activity import SqlDriver
 
 
 class Survival(LabeledEnum):

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
-from console.model.clients.probe_errors import count_probes
 from console.model.platform import PlatformError
-from console.model.sql.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
+from console.monitor.impact.probe_errors import count_probes
 from console.suites.server_requests import measure_request_rates
 from console.tidb import sql_catalog
+from console.tidb.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
 from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
 from console.tikv.region_route import list_regions_in

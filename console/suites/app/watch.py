@@ -8,7 +8,6 @@ from collections.abc import Callable
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.clients.client_impact import ClientImpact
-from console.model.clients.probe_errors import count_probes
 from console.model.component import SERVER_ROLES
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
@@ -20,6 +19,7 @@ from console.monitor.impact.lag import (
     list_outages,
     list_stalls,
 )
+from console.monitor.impact.probe_errors import count_probes
 from console.monitor.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )

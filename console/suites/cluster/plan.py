@@ -10,6 +10,8 @@ from msgspec import Struct
 from console.experiments.runs.harness import RunHarness
 from console.faults.lab import Lab
 from console.faults.safety.single_points import list_servers_beside
+from console.faults.safety.sites import list_all_site_levels, list_site_levels
+from console.faults.safety.sql_redundancy import find_lost_sql_tier
 from console.model.cluster import Cluster
 from console.model.component import Role, format_names
 from console.model.fault import Refusal, TransientRefusal
@@ -19,9 +21,7 @@ from console.model.platform import PlatformError
 from console.model.servers.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.servers.locations import apply_hierarchy
 from console.model.servers.placement import Placement
-from console.model.servers.sites import list_all_site_levels, list_site_levels
 from console.model.session.session_api import RefusedError
-from console.model.sql.sql_redundancy import find_lost_sql_tier
 from console.util.structs import replace
 
 from .results import ScenarioResult, ScenarioVerdict

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, format_source
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
-from console.model.error_text import describe_failure
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
 from console.model.observation import Reach
@@ -44,6 +43,7 @@ from console.ui.status_labels import find_stalest_source, is_source_stale
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.widgets.listing import Row, is_match
+from console.util.error_text import describe_failure
 from console.util.structs import replace
 
 from .base import Pane, build_empty_state

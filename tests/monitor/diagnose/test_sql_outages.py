@@ -8,8 +8,8 @@ import pytest
 
 from console.model.cluster import Cluster, Observer, Store
 from console.model.observation import Observation
-from console.model.sql.cpu_saturation import find_saturated_servers
 from console.model.sql.sql_evidence import SQL_MONITOR, SqlEvidence, SqlRates, SqlSample
+from console.monitor.detect.cpu_saturation import find_saturated_servers
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.observe.record import read_record

@@ -13,7 +13,7 @@ import pytest
 
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.application import ProbeErrorKind, ProbeOutcome, ProbeResult
-from console.model.clients.probe_errors import ProbeCounts
+from console.monitor.impact.probe_errors import ProbeCounts
 from console.session.clients.application_controller import NotReadyError
 from console.sim.application import SimulatedApplication
 from console.suites.app.result import FaultTrial, Survival

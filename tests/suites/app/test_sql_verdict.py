@@ -19,12 +19,12 @@ from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, 
 from console.model.clients.reads import READER, ROUND_KIND
 from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
 from console.model.observation import Observation
-from console.model.sql.sql_activity import SqlDriver
 from console.monitor.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
 from console.monitor.state.fold import fold_all
 from console.suites.app.advice import list_advice
 from console.suites.app.faults import APPLICATION_FAULTS
 from console.suites.app.result import FaultTrial, Survival
+from console.tidb.sql_activity import SqlDriver
 from console.tikv.key_encoding import encode_table_range
 
 from .judging import evaluate_trial

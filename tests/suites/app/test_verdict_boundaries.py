@@ -18,8 +18,8 @@ from console.model.application import (
     ProbeErrorKind,
     Verification,
 )
-from console.model.clients.probe_errors import ProbeCounts
 from console.model.cluster import Cluster, Workload
+from console.monitor.impact.probe_errors import ProbeCounts
 from console.suites.app import recovery
 from console.suites.app.checks import judge_trial
 from console.suites.app.faults import APPLICATION_FAULTS

@@ -10,7 +10,6 @@ from console.model.cluster import Cluster
 from console.model.component import Role, format_names
 from console.model.health.membership import list_components
 from console.model.incidents.incident import Incident
-from console.model.sql.cpu_saturation import find_saturated_servers
 from console.model.sql.database_time import (
     LARGE_RISE,
     MAX_NORMAL_EXTRA,
@@ -43,6 +42,7 @@ from console.model.sql.sql_evidence import (
     SqlRates,
 )
 from console.model.vocabulary import Symptom, Trait
+from console.monitor.detect.cpu_saturation import find_saturated_servers
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA, MIN_OUTAGE_SHARE
 from console.monitor.impact.sql_text import describe_database_time, describe_lead_statement, find_waits
 from console.util.formatting import format_duration, pluralize

@@ -6,11 +6,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from console.model.cluster import Cluster, Instance
 from console.model.component import SERVER_ROLES, Role
-
-from .domains import PATH_SEPARATOR, Domain, DomainType, normalize_domain_name
-from .failure_domains import FailureDomain, list_failure_domains
-from .locations import list_domains, map_locations
-from .placement import Placement
+from console.model.servers.domains import PATH_SEPARATOR, Domain, DomainType, normalize_domain_name
+from console.model.servers.failure_domains import FailureDomain, list_failure_domains
+from console.model.servers.locations import list_domains, map_locations
+from console.model.servers.placement import Placement
 
 
 def list_all_site_levels(cluster: Cluster, placement: Placement) -> list[list[Domain]]:

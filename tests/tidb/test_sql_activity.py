@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.sql.sql_activity import (
+from console.tidb.sql_activity import (
     ProbeTables,
     SqlActivity,
     StatementGroup,

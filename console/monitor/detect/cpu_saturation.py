@@ -7,8 +7,7 @@ from collections import defaultdict
 from statistics import fmean, median_high
 
 from console.model.cluster import Cluster
-
-from .sql_evidence import WINDOW_S, SqlMetric, scale_max_age
+from console.model.sql.sql_evidence import WINDOW_S, SqlMetric, scale_max_age
 
 SATURATED_SHARE = 0.8  # of a TiDB server's cores
 SHARED_HOST_SHARE = 0.45  # of the cores, for all TiDB servers together, on a host that they share with the stores

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from console.model.cluster import Cluster
-from console.model.labs.lab_readiness import LabStage, find_wait
 from console.model.observation import Observation
 from console.monitor.state.fold import fold_all
+from console.platforms.docker.lab_readiness import LabStage, find_wait
 from tests.monitor.detect.builders import Stream
 
 LATENCY_FIELDS = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 99.9th(us): 1, 99.99th(us): 1"
