@@ -15,7 +15,7 @@ from console.platforms.docker.engine import find_endpoint
 from console.platforms.docker.engine.compose import ComposeError, find_compose_command
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.faults.cases import CASES
-from tests.faults.engine_outage import relayed  # noqa: F401 - a fixture
+from tests.faults.docker.engine_outage import relayed  # noqa: F401 - a fixture
 from tests.faults.environment import DOCKER
 from tests.faults.fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 from tests.faults.shell import ENGINE_DEADLINE_S

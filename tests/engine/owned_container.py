@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE
-from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
+from tests.faults.docker.owned_cluster import OWN_WRITE_RATE, TARGET
 
 from .docker_environment import MEMORY_LIMIT, TEST_LABEL, DockerEnv
 

@@ -1,7 +1,7 @@
-"""Run the tests of tests/faults/test_composite.py on a real engine."""
+"""Run the tests of tests/faults/cross_platform/test_composite.py on a real engine."""
 
 import pytest
 
-from tests.faults.test_composite import *  # noqa: F403 - the same tests on a real engine
+from tests.faults.cross_platform.test_composite import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -1,4 +1,4 @@
-"""Run the tests of tests/faults/test_held_fault.py on a real engine, and one that only a real disk can fail.
+"""Run the tests of tests/faults/docker/test_held_fault.py on a real engine, and one that only a real disk can fail.
 
 `lab_env` is a cluster of mock servers on a real Docker engine.
 """
@@ -8,9 +8,9 @@ from __future__ import annotations
 import pytest
 
 from console.model.fault import Outcome
+from tests.faults.docker.test_held_fault import *  # noqa: F403 - the same tests on a real engine
 from tests.faults.environment import LabEnv
 from tests.faults.fixtures import Injector
-from tests.faults.test_held_fault import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = pytest.mark.engine
 WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 conv=fsync; sync; done"

@@ -1,7 +1,7 @@
-"""Run the tests of tests/faults/test_refusals.py on a real engine."""
+"""Run the tests of tests/faults/safety/test_refusals.py on a real engine."""
 
 import pytest
 
-from tests.faults.test_refusals import *  # noqa: F403 - the same tests on a real engine
+from tests.faults.safety.test_refusals import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]

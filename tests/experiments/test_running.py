@@ -52,7 +52,7 @@ async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, m
         run = await run_experiment(RunHarness(session, tmp_path), experiment, lambda *_: None)
 
         # Some experiments are not expected to be confirmed on this cluster.
-        if name == "domain-replica-repair":  # It needs a fourth store; see tests/faults/test_down_time.py.
+        if name == "domain-replica-repair":  # It needs a fourth store; see tests/faults/pd/test_down_time.py.
             assert "requires a spare store" in run.why
             return
         if name in ("infra-api-latency", "infra-packet-loss"):  # The simulated client has only eight threads.

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .engine_outage import relayed  # noqa: F401 - a fixture
+from .docker.engine_outage import relayed  # noqa: F401 - a fixture
 from .environment import SimEnv
 from .fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures of every test here
 

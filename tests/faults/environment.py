@@ -26,7 +26,7 @@ from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.world import World
 from console.sim.server import SimServer
 
-from . import docker_cli_emulation
+from .docker import docker_cli_emulation
 
 DOCKER = shutil.which("docker")
 STORES, MEMBERS, LOAD = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2"), "ycsb"

@@ -65,7 +65,7 @@ from tests.extras.converters.source_files import FILES_OF_OTHER_TOOLS
 from tests.extras.watch.chat.fake_chat import DISCORD_SETTINGS, FakeChat, sign_discord_request
 from tests.extras.watch.chat.fake_chat import build_interaction as slash_command
 from tests.extras.watch.github.payloads import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
-from tests.monitor.diagnose.model_answers import KILL_BUNDLE, build_answer
+from tests.monitor.diagnose.llm.model_answers import KILL_BUNDLE, build_answer
 from tests.workloads.consistency.histories import format_lines, generate_case
 
 from .flights import generate_flights, run_flight, shrink_flight

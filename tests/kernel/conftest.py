@@ -9,9 +9,9 @@ import pytest
 
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.engine.syncing_store import store  # noqa: F401 - a fixture
+from tests.faults.docker.owned_cluster import runner  # noqa: F401 - a fixture
 from tests.faults.fixtures import injector, lab, open_injector, sessions, shell  # noqa: F401 - fixtures
 from tests.faults.journal_file import kill_watchdog, map_states
-from tests.faults.owned_cluster import runner  # noqa: F401 - a fixture
 
 from .deployment import Deployment, find_database, run_console
 from .fault_run import FaultRun

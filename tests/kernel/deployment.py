@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.faults.owned_cluster import TARGET
+from tests.faults.docker.owned_cluster import TARGET
 from tests.faults.shell import CommandResult
 
 from .guest import Guest

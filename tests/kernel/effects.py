@@ -9,8 +9,8 @@ from functools import partial
 from itertools import pairwise
 from typing import Any
 
+from tests.faults.docker.owned_cluster import TARGET
 from tests.faults.environment import LOAD
-from tests.faults.owned_cluster import TARGET
 
 from .deployment import PD, Deployment
 

@@ -12,8 +12,8 @@ from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.docker.lab import DockerLab
 from tests.engine import test_disk_error, test_held_fault
 from tests.faults import test_every_kind
+from tests.faults.docker.owned_cluster import TARGET, FaultRunner
 from tests.faults.fixtures import Injector
-from tests.faults.owned_cluster import TARGET, FaultRunner
 from tests.faults.prior_state import check_state_is_restored
 
 from .containers import Containers, GuestEnv

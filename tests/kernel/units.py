@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from tests.faults.docker.owned_cluster import OWN_WRITE_RATE, TARGET
 from tests.faults.environment import STORES
-from tests.faults.owned_cluster import OWN_WRITE_RATE, TARGET
 from tests.platforms.processes.conftest import write_meta
 
 from .deployment import GAUGE, PD, Deployment, wait_until

@@ -21,7 +21,7 @@ from console.tidb.sql_inspection import inspect_sessions
 from console.util.virtual_time import run_in_virtual_time
 from tests.platforms.kubernetes.conftest import ADDRESS, TIMEOUT_S
 
-from .read_probe_session import run_session
+from .clients.read_probe_session import run_session
 
 MANUAL = Path(__file__).parents[2] / "docs" / "reference" / "security.md"
 PATH_PREFIX = re.compile(r"^/v1\.[0-9]+|^/api/v1/namespaces/[^/]+/pods/[^/]+/proxy")

@@ -18,7 +18,7 @@ from console.sim.server import SimServer
 from tests.platforms.kubernetes.conftest import TIMEOUT_S
 from tests.sim.wires import wait_until
 
-from .read_probe_session import run_session
+from .clients.read_probe_session import run_session
 
 GRACE_S = 20  # simulated seconds; far longer than a normal shutdown
 

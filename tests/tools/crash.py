@@ -31,11 +31,11 @@ from console.session.crash_recovery.offline_revert import revert_labs
 from console.session.factory import open_session
 from console.session.options import Options
 from console.storage import StorageError
-from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait_until_reverted
-from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
 from tests.faults.environment import LabEnv, SimEnv
 from tests.faults.fixtures import KINDS
 from tests.faults.journal_file import map_states, stop_watchdog
+from tests.faults.revert.crash_cases import Case, crash_console, snapshot_cluster, wait_until_reverted
+from tests.faults.revert.crashing import CRASH_STEPS, MOMENTARY_STEPS
 from tests.faults.shell import Shell
 
 REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # relative frequency of each revert method

@@ -16,7 +16,7 @@ from console.ui.themes import ALL_THEMES, BORDERS_BY_THEME, choose_default_theme
 
 from . import fakes
 from .driving import open_app
-from .terminal import Terminal
+from .terminal.pty_app import Terminal
 
 
 @pytest.mark.parametrize(

@@ -1,3 +1,3 @@
 """Fixtures for the diagnosis tests."""
 
-from .model_requests import endpoint  # noqa: F401 - a fixture
+from .llm.model_requests import endpoint  # noqa: F401 - a fixture

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.ui.terminal import Terminal
+from tests.ui.terminal.pty_app import Terminal
 
 # It writes to the clipboard, sets a color, clears the screen, reverses the text, and starts blinking.
 HOSTILE_NAME = "tikv0\x1b]52;c;RVZJTA==\x07\x1b[31mEVIL\x1b[2J\u202e\x9b5m"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cli.web_process import run_console
+from tests.cli.commands.web_process import run_console
 from tests.support.ports import reserve_port
 
 

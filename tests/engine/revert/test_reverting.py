@@ -1,0 +1,7 @@
+"""Run the tests of tests/faults/revert/test_reverting.py on a real engine."""
+
+import pytest
+
+from tests.faults.revert.test_reverting import *  # noqa: F403 - the same tests on a real engine
+
+pytestmark = pytest.mark.engine

@@ -1,0 +1,76 @@
+"""Runs in a new interpreter that has loaded only what a watchdog loads.
+
+python -m tests.faults.revert.preload_probe ADDRESS                       # prints the imports that could still happen
+python -m tests.faults.revert.preload_probe ADDRESS DATABASE PROJECT LAB  # reverts once per input line, without files
+"""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import re
+import sys
+from collections.abc import Iterator
+from importlib.util import resolve_name
+from pathlib import Path
+
+from console.faults import watchdog
+from console.faults.platform import find_platform
+from console.util.own_process import PACKAGE_ROOT
+
+TYPE_CHECKING_BLOCK = re.compile(r"^if TYPE_CHECKING:\n(?: .*\n|\n)*", re.MULTILINE)
+INDENTED_IMPORT = re.compile(r"^ +((?:from \S+ )?import (?:\([^)]*\)|.*))", re.MULTILINE)
+
+
+def list_lazy_imports(source: str, package: str) -> Iterator[str]:
+    for statement in INDENTED_IMPORT.findall(TYPE_CHECKING_BLOCK.sub("", source)):
+        (node,) = ast.parse(statement).body
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            parent = resolve_name("." * node.level + (node.module or ""), package)
+            yield parent
+            if parent in sys.modules:
+                yield from (f"{parent}.{a.name}" for a in node.names if not hasattr(sys.modules[parent], a.name))
+
+
+def print_unloaded(address: str) -> None:
+    find_platform(address).preload_reverts(address)
+    for name, module in list(sys.modules.items()):
+        if name.startswith("console."):
+            for imported in list_lazy_imports(Path(str(module.__file__)).read_text(), str(module.__package__)):
+                if imported not in sys.modules:
+                    print(name, imported)
+
+
+def deny_installation(event: str, arguments: tuple) -> None:
+    """Fail on any use of the source, a dependency or the Python installation."""
+    if event in ("open", "subprocess.Popen") and str(arguments[0]).startswith(
+        (PACKAGE_ROOT, sys.prefix, sys.base_prefix)
+    ):
+        print("used", arguments[0], flush=True)
+        raise FileNotFoundError(arguments[0])
+
+
+async def revert_on_request(lab, db, **_) -> int:
+    """Replaces the watchdog's loop, whose first step takes the lease that an injection waits for."""
+    sys.addaudithook(deny_installation)
+    state = watchdog.WatchdogState(lab, db)
+    pace = watchdog.revert_procedure.RevertPace(stable_s=0.1, poll_s=0.05, snapshot_s=0.1)
+    while await asyncio.to_thread(sys.stdin.readline):
+        await state.renew_lease()
+        await state.read_live()
+        (injection,) = state.live
+        await watchdog.revert_procedure.find_early_end(lab, injection)
+        result = await watchdog.revert_procedure.revert_one(lab, state.journal, injection, "expired", pace=pace)
+        print(result.outcome.value, flush=True)
+    return 0
+
+
+if __name__ == "__main__":
+    if len(sys.argv) == 2:
+        print_unloaded(sys.argv[1])
+    else:
+        address, database, project, lab_id = sys.argv[1:]
+        watchdog.run_watchdog = revert_on_request  # type: ignore[assignment]
+        watchdog.main(["--database", database, "--docker-host", address, "--project", project, "--lab", lab_id])

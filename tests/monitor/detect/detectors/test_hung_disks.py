@@ -1,0 +1,23 @@
+"""Test detecting a hung disk from infrequent scrapes, without mistaking a pause for one."""
+
+import pytest
+
+from console.model.cluster import Cluster, Probe, Store, StoreMetrics
+from console.model.observation import Reach
+from console.monitor.detect.detectors.hung_disks import HungDiskDetector
+from console.monitor.detect.ledger import Ledger
+from tests.monitor.detect.builders import run_detector
+
+
+@pytest.mark.parametrize(("answers_since", "is_hung"), [(0.0, True), (58.0, False)], ids=["answered", "was paused"])
+def test_no_writes_between_scrapes_is_hung_disk_if_store_responded(answers_since: float, is_hung: bool) -> None:
+    """From 45s to 60s, no Raft append or disk probe completes, and the high slow score rules out an idle store.
+
+    A pause looks the same, so the disk is blamed only if the status port responded for that whole period.
+    """
+    metrics = StoreMetrics(60.0, values={"slow_score": 32.0}, rates={"append_n": 0.0, "probe_n": 0.0}, seconds=15.0)
+    probes = {"tikv1": {"status": Probe(Reach.OK, since=answers_since, at=60.0)}}
+    ledger = Ledger()
+    cluster = Cluster(t=60.0, stores={"tikv1": Store("tikv1", metrics=metrics)}, probes=probes)
+    run_detector(HungDiskDetector(), ledger, cluster)
+    assert bool(ledger.active) is is_hung
