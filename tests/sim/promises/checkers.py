@@ -158,7 +158,10 @@ def _is_real(statement: Statement, history: History) -> bool:
     if statement.fault == "endpoint-down":
         return any(statement.opened - NOTICE_S <= at <= statement.at for at in history.proxy_refusals)
     effects = EFFECTS_BY_DIAGNOSIS.get(statement.fault, ())
-    return set(statement.servers) <= {cause.server for cause in causes if cause.effect in effects}
+    servers = {cause.server for cause in causes if cause.effect in effects}
+    if statement.fault == "eviction":
+        servers |= {store for store, at in history.slow_evictions.items() if at <= statement.at}
+    return set(statement.servers) <= servers
 
 
 def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:

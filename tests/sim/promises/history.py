@@ -137,6 +137,7 @@ class History:
     causes: list[Cause] = field(default_factory=list)
     quorum_losses: list[QuorumLoss] = field(default_factory=list)
     leader_changes: list[float] = field(default_factory=list)  # of PD
+    slow_evictions: dict[str, float] = field(default_factory=dict)  # when PD first evicted each store on its own
     bad_links: list[Span] = field(default_factory=list)
     power_offs: list[Span] = field(default_factory=list)
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`

@@ -161,6 +161,7 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((901409,), id="a cut link fails one probe long before the others"),
         pytest.param((900728,), id="errors begin before their incident and then thin out"),
         pytest.param((900404,), id="a hang begins between slow scrapes without a baseline"),
+        pytest.param((1000883, 1000907), id="a dashboard opens after PD has evicted a slow store"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from statistics import fmean
 
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.pd.stores import SlowStoreHold
 from console.sim.physics.sql.connection import SqlConnection
 from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.sql.server import TidbServer
@@ -27,6 +28,7 @@ class Truth:
         self._pd_leader = world.pd.serving_leader
         world.kernel.refreshers.append(self.update)
         self._record_pd_commands()
+        self._record_slow_evictions()
         self._record_slowdowns()
         self._record_proxy_refusals()
 
@@ -46,6 +48,16 @@ class Truth:
             self.add_cause("eviction", "eviction", container, None, lambda: store in pd.schedule.evicted_stores)
 
         pd.elections.transfer_leadership, pd.schedule.evict_leaders = transfer_and_record, evict_and_record
+
+    def _record_slow_evictions(self) -> None:
+        follow_scores = SlowStoreHold.follow_scores
+
+        def follow_and_record(hold: SlowStoreHold, *arguments) -> None:
+            follow_scores(hold, *arguments)
+            if hold.store is not None:
+                self.history.slow_evictions.setdefault(self.world.stores[hold.store].name, self.world.now)
+
+        SlowStoreHold.follow_scores = follow_and_record
 
     def _record_slowdowns(self) -> None:
         """Record when host noise halves the throughput for long. A client with a target rate has spare capacity."""
