@@ -88,11 +88,10 @@ class RoundTripDetector(Detector):
         if not fresh:  # The console was suspended after these responses.
             return
         shares = sorted((target.late_share for target in fresh), reverse=True)
-        common_ms = median_low(target.recent[-1][1] for target in fresh)
         for name in answered_probes:
             target = self._targets[name]
             if target.late or ledger.active:
-                _evaluate_delay(name, target, common_ms, cluster, ledger)
+                _evaluate_delay(name, target, fresh, cluster, ledger)
                 is_worst = target.late_share == shares[0]
                 other_shares = shares[1:] if is_worst else shares
                 _evaluate_lateness(name, target, max(other_shares, default=0.0), fresh, ledger)
@@ -109,26 +108,33 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     return TIMEOUT_MS if is_single and not ledger.noise.is_unusable(Signal.TIMEOUT, name) else None
 
 
-def _evaluate_delay(name: str, target: _Target, common_ms: float, cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_delay(name: str, target: _Target, fresh: Iterable[_Target], cluster: Cluster, ledger: Ledger) -> None:
     """Report a process whose responses are all delayed by about the same amount.
 
     If TCP round-trip statistics are available for the process, this finding can only support an incident, not open one.
-
-    Args:
-        common_ms: The median of all processes' latest response times. A delay that most share is not reported.
     """
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
         ledger.clear(Symptom.DELAYED, name, target.answered_at)
     elif (
         series.level - min(series.values) < MAX_EVEN_SPREAD * series.level
-        and common_ms * ROUND_TRIP.ratio < series.level
+        and _calculate_common_ms(target, fresh) * ROUND_TRIP.ratio < series.level
     ):
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
         is_strong = not cluster.is_path_measured(name)
         ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, is_strong=is_strong)
     if ledger.find(Symptom.DELAYED, name):  # the constant delay explains these slow responses
         target.late.clear()
+
+
+def _calculate_common_ms(target: _Target, fresh: Iterable[_Target]) -> float:
+    """Return the typical response time of all processes during the target's run of slow responses.
+
+    The latest responses alone are not enough: when a slow link recovers, one process is the last to show it.
+    """
+    since = target.recent[-min(ROUND_TRIP.run, len(target.recent))][0]
+    runs = ([ms for t, ms in each.recent if t >= min(since, each.answered_at)] for each in fresh)
+    return median_low(max(median_low(run), run[-1]) for run in runs)
 
 
 def _evaluate_lateness(
