@@ -331,6 +331,11 @@ class OutageState(Struct, frozen=True):
     tolerated_logins: float = 0.0  # how many more can fail because of health checks
 
     @property
+    def usual_logins_per_s(self) -> float:
+        """The failed logins of health checks."""
+        return self.healthy_failed_logins / max(1.0, self.healthy_s)
+
+    @property
     def ongoing(self) -> Outage | None:
         """The current outage, if it is confirmed and clients are still trying."""
         outage = self.current

@@ -75,9 +75,8 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     health_checks = interval.sessions.failed_logins - failed_logins
     outage = state.current
     if outage is None:
-        usual_logins_per_s = state.healthy_failed_logins / max(1.0, state.healthy_s)
         first_at = min(_find_first_attempt(state.served, began), max(state.waiting_since, began - HOLD_S))
-        outage = Outage(first_at, first_at, began, _find_min_waiting(state, began), usual_logins_per_s)
+        outage = Outage(first_at, first_at, began, _find_min_waiting(state, began), state.usual_logins_per_s)
 
     attempts = interval.errors + failed_logins
     if source is not Source.TIDB:
@@ -154,12 +153,15 @@ def _find_min_waiting(state: OutageState, t: float) -> float:
     """
     served = state.served
     has_just_stopped = len(served) == MIN_BASELINE_INTERVALS and t - served[-1].t <= HOLD_S
-    if not has_just_stopped or not _has_client(served, t):
-        return state.standing_sessions + MIN_HUNG_SESSIONS - 0.5
+    has_client = bool(served) and _has_client(served, t)
+    standing_waiters = state.standing_sessions
+    if has_client:
+        standing_waiters = min(standing_waiters, median(each.sessions.waiting for each in served))
+    if not has_just_stopped or not has_client:
+        return standing_waiters + MIN_HUNG_SESSIONS - 0.5
     busy = median(each.sessions.in_flight for each in served) - state.standing_sessions
     connected = fmean(each.sessions.connected for each in served) or MIN_HUNG_SESSIONS
     rise = min(MIN_HUNG_SESSIONS, 1 + busy / 2) - 0.5  # A busier client leaves more doubt about the standing sessions.
-    standing_waiters = min(state.standing_sessions, median(each.sessions.waiting for each in served))
     return max(standing_waiters + rise, min(MIN_HUNG_SESSIONS, connected) - 0.5)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from console.model.application import Period
 from console.model.clients import traffic_source
@@ -12,7 +12,7 @@ from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods, subtract_periods
 from console.model.incidents.incident import Incident
 from console.model.load_tool import ToolDowntime
-from console.model.vocabulary import Trait
+from console.model.vocabulary import Symptom, Trait
 from console.monitor.impact.probe_errors import ProbeCounts
 from console.util.structs import replace
 
@@ -44,6 +44,7 @@ class ImpactLog:
         self.latest = ClientImpact()
         self._cluster = Cluster()  # as of the last update
         self._faults: list[Period] = []
+        self._login_failures: list[Period] = []
         self._probe_track = ProbeTrack()
         self._application_track = ApplicationTrack()
         self._traffic_track: TrafficTrack | None = None
@@ -62,7 +63,7 @@ class ImpactLog:
     def end_test(self) -> None:
         self._test = tuple(Period(span.began, min(span.ended, self._cluster.t)) for span in self._test)
 
-    def update(self, cluster: Cluster, incidents: Iterable[Incident] = ()) -> ClientImpact:
+    def update(self, cluster: Cluster, incidents: Collection[Incident] = ()) -> ClientImpact:
         """Return the impact until `cluster.t`."""
         load_changes = list_load_changes(cluster)
         faults = merge_periods([*_list_incident_spans(incidents, load_changes), *self.injected, *self._test])
@@ -74,6 +75,7 @@ class ImpactLog:
             self._finish_workload()
         self._cluster = cluster
         self._faults = faults
+        self._login_failures = list(_list_login_failures(incidents))
 
         impact = replace(self.latest, t=cluster.t, has_tidb=traffic_source.has_tidb(cluster), load_changes=load_changes)
         if not has_same_faults or cluster.reads.rounds is not before.reads.rounds:
@@ -112,7 +114,15 @@ class ImpactLog:
         self._traffic_track = self._traffic_track or TrafficTrack(source)
         stalls = _list_probe_stalls(probe_periods, source)
         restarts = tuple(downtime.began for downtime in _list_downtimes(cluster))
-        return self._traffic_track.update(load.intervals, self._faults, load.outages, stalls, restarts, load_changes)
+        return self._traffic_track.update(
+            load.intervals,
+            self._faults,
+            load.outages,
+            stalls,
+            restarts,
+            load_changes,
+            login_failures=self._login_failures,
+        )
 
     def _merge_sources(
         self, impact: ClientImpact, probe_periods: list[ImpactPeriod], *, is_probing: bool
@@ -188,6 +198,13 @@ def _list_incident_spans(incidents: Iterable[Incident], load_changes: Sequence[f
         changes = [Period(t - HOLD_S, t + RELEARN_S) for t in load_changes if span.began < t - HOLD_S < span.ended]
         is_harmless = changes and not incident.facts and not affects_clients(incident)
         yield from subtract_periods([span], changes) if is_harmless else [span]
+
+
+def _list_login_failures(incidents: Iterable[Incident]) -> Iterator[Period]:
+    for incident in incidents:
+        for finding in incident.findings:
+            if finding.symptom is Symptom.SQL_LOGINS_FAIL:
+                yield Period(finding.onset - HOLD_S, math.inf if finding.cleared is None else finding.cleared + HOLD_S)
 
 
 def affects_clients(incident: Incident) -> bool:

@@ -53,10 +53,16 @@ class TrafficTrack:
         probe_stalls: Sequence[Period] = (),
         restarts: Sequence[float] = (),
         load_changes: Sequence[float] = (),
+        *,
+        login_failures: Sequence[Period] = (),
     ) -> Measurement | None:
-        """Return the measurement, or None if there is no sample. See `Rater.rate` for the last two arguments."""
+        """Return the measurement, or None if there is no sample. See `Rater.rate` for `restarts` and `load_changes`.
+
+        Args:
+            login_failures: When detection found failing logins. They count as errors then, and during outages.
+        """
         recent = sources.select_reports(intervals, _count_until(intervals, self._settled_t), self._source)
-        self._rate(self._list_facts(recent, faults, outages or OutageState()), restarts, load_changes)
+        self._rate(self._list_facts(recent, faults, outages or OutageState(), login_failures), restarts, load_changes)
         rated = [*self._context, *filter(None, self._rated)]
         if not rated:
             return None
@@ -82,7 +88,11 @@ class TrafficTrack:
         return Measurement(self._source, samples, periods, span, latest.baseline.ops, latest.share, latest.is_in_fault)
 
     def _list_facts(
-        self, intervals: Sequence[TrafficSample], faults: Sequence[Period], state: OutageState
+        self,
+        intervals: Sequence[TrafficSample],
+        faults: Sequence[Period],
+        state: OutageState,
+        login_failures: Sequence[Period],
     ) -> list[Facts]:
         since = self._log.settled_until
         faults = [fault for fault in faults if fault.ended > since]
@@ -95,8 +105,9 @@ class TrafficTrack:
         for sample in sources.convert_intervals(intervals, self._source):
             outage = _find_outage(sample, outages) if outages else None
             # Logins begin to fail while the last statements still succeed.
-            if sample.sessions.failed_logins and (nearby := _find_outage(sample, outages, HOLD_S)):
-                logins = sample.sessions.failed_logins - nearby.usual_logins_per_s * sample.seconds
+            nearby = _find_outage(sample, outages, HOLD_S) if sample.sessions.failed_logins else None
+            if nearby is not None or is_in_any(sample, login_failures):
+                logins = sample.sessions.failed_logins - (nearby or state).usual_logins_per_s * sample.seconds
                 sample = replace(sample, errors=sample.errors + max(0, round(logins)))
             facts.append(Facts(sample, bool(faults) and is_in_any(sample, faults), outage is not None))
         return facts

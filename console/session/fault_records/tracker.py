@@ -152,7 +152,7 @@ class FaultTracker:
         if attributed_records:
             all_records = [*records, *attributed_records]
             self._impact_log.injected = list_injected_spans(all_records)
-            impact = self._impact_log.update(cluster, (each.incident for each in diagnosed))
+            impact = self._impact_log.update(cluster, [each.incident for each in diagnosed])
             summaries = _summarize_impacts(attributed_records, build_spans(all_records, cluster), previous, impact)
             for record in attributed_records:
                 before = previous.get(record.key)

@@ -163,6 +163,8 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((900404,), id="a hang begins between slow scrapes without a baseline"),
         pytest.param((1000883, 1000907), id="a dashboard opens after PD has evicted a slow store"),
         pytest.param((1000950,), id="one server is the last to show that a slow link has recovered"),
+        pytest.param((1001523,), id="a hang begins beside batch jobs in a new session"),
+        pytest.param((1001640,), id="logins fail while other clients succeed"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
