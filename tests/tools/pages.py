@@ -96,7 +96,7 @@ def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
     targets = " or ".join(spec.target_words).replace("store or pd or other server", "any server")
-    own_target = "" if targets == "any server" else f" Target: {targets}."
+    own_target = "" if targets == "any server" or "Target:" in spec.help else f" Target: {targets}."
     own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g}s."
     yield f"{spec.help} Symptoms: {spec.signature}.{own_target}{own_duration}".strip()
     yield ""
