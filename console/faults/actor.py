@@ -32,6 +32,7 @@ from .injection_planner import InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
 from .other_users.foreign_faults import check_lab, claim_targets, lacks_marker_api
+from .other_users.marker_evidence import LIMIT_KINDS
 from .other_users.markers import release_markers
 from .platform import get_platform
 from .revert.revert_procedure import Progress, RevertPace, find_worst_outcome
@@ -185,14 +186,17 @@ class Actor(LabControl):
 
         Faults must also work while PD is down or blocks etcd's API, so a failure is only a warning. The exception is a
         fault whose safety depends on the other users' faults, on a PD that they may have been able to mark.
+        So is a limit, because the revert of a stacked one would make the other permanent.
         """
         try:
             earlier = await claim_targets(self.lab, self.journal, plan.markers)
             return await self._planner.check_again(plan, earlier, read_cluster)
         except (PlatformError, StorageError) as error:
             may_have_markers = isinstance(error, StorageError) or not lacks_marker_api(error)
-            if depends_on_quorum(plan.guard_input) and may_have_markers:
-                reason = f"failed to mark the fault in PD, so other users' faults could cost quorum: {error}"
+            is_limit = plan.injections[0].kind in LIMIT_KINDS
+            if (is_limit or depends_on_quorum(plan.guard_input)) and may_have_markers:
+                risk = "conflict with it" if is_limit else "cost quorum"
+                reason = f"failed to mark the fault in PD, so other users' faults could {risk}: {error}"
                 return TransientRefusal(RefusalCode.CANNOT_CHECK, reason)
             self.lab.report_wait(f"other users cannot see this fault, because it could not be marked in PD: {error}")
             await self.record_action("unmarked", ids=[marker.id for marker in plan.markers], why=str(error))

@@ -75,7 +75,7 @@ class Applier:
         """Apply the fault and verify its effect. Raises NotAppliedError."""
         try:
             await self._check_same_instance(injection)
-            extra_s = kind.calculate_extra_apply_s(read_undo(injection))
+            extra_s = kind.calculate_extra_apply_s(read_undo(injection)) + injection.params.get("grace", 0.0)
             deadline = read_boot_clock() + MAX_PENDING_CALL_S * self._lab.timeout_factor + extra_s
             injection = await self._registry.transition(
                 injection, InjectionEvent.CALL_BEGAN, pending_until_boot=deadline

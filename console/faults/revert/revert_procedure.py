@@ -229,6 +229,7 @@ class _ResultRecorder:
         self._reason = reason
         self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
         self._began = read_loop_time()
+        self._was_call_pending = get_pending_seconds(injection) > 0
 
     async def reload_injection(self) -> Injection:
         """Read the injection from the journal again, and return it. Raises StorageError."""
@@ -262,7 +263,8 @@ class _ResultRecorder:
         remaining_s = get_pending_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
         journal_event = event
-        if is_final and remaining_s > 0 and not await is_instance_removed(self.lab, self.injection):
+        may_interfere = remaining_s > 0 or (self._was_call_pending and outcome is not Outcome.COMPLETE)
+        if is_final and may_interfere and not await is_instance_removed(self.lab, self.injection):
             # A delayed inject call may have caused a check to fail, or may still reapply the fault. Keep the injection
             # live until that is no longer possible.
             is_complete = outcome is Outcome.COMPLETE

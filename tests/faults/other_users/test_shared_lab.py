@@ -253,6 +253,12 @@ async def test_voter_is_not_taken_away_without_a_marker(injector: Injector, stat
     assert not injector.actor.live
 
 
+async def test_limit_is_refused_if_markers_can_be_read_but_not_written(injector: Injector) -> None:
+    with mock.patch("console.faults.other_users.foreign_faults.write_marker", side_effect=PlatformError("no quorum")):
+        assert (await inject_guarded(injector, "cpu", "tikv1")).code == "CANNOT_CHECK"
+    assert not injector.actor.live
+
+
 async def test_overdue_marker_is_deleted_only_if_nothing_is_left(
     injector: Injector, second: Injector, lab: DockerLab
 ) -> None:
