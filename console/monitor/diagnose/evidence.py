@@ -190,7 +190,8 @@ def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> 
         return True  # The lagging replicas may be on another store that is catching up.
     own_findings = [each for each in findings if each.component == name]
     is_scraped = name in cluster.stores and cluster.stores[name].metrics is not None
-    if is_scraped and own_findings and all(each.symptom in _CONSEQUENCES for each in own_findings):
+    is_named = any(each.component == name for each in incident.findings)  # perhaps only by an earlier cause
+    if is_scraped and is_named and all(each.symptom in _CONSEQUENCES for each in own_findings):
         return True  # The store's own metrics have yet to show a cause.
     if _may_follow_pd_failover(own_findings, incident, cluster) or _may_be_starting(evidence, findings, cluster):
         return True

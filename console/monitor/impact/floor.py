@@ -58,7 +58,8 @@ def discount_inspection(load: Workload) -> Workload:
     outage = load.outages.current
     if outage is None or not load.by_sql:
         return load
-    outage = replace(outage, tolerated_successes=outage.tolerated_successes + _BURST_SUCCESSES)
+    tolerated = outage.tolerated_successes + _BURST_SUCCESSES
+    outage = replace(outage, tolerated_successes=tolerated, own_successes=_BURST_SUCCESSES)
     return replace(load, outages=replace(load.outages, current=outage))
 
 
@@ -108,10 +109,12 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     min_tolerated = -_BURST_SUCCESSES if may_borrow else 0.0
     if (successes and tolerated <= min_tolerated) or silence_s > MAX_BRIDGED_S:
         return None
-    outage = replace(outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES))
+    is_unserved = successes <= max(outage.own_successes, MIN_CLIENT_OPS * interval.seconds)
+    own_successes = 0.0 if successes else outage.own_successes
+    outage = replace(outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES), own_successes=own_successes)
 
     if attempts:
-        ended = interval.t if successes <= MIN_CLIENT_OPS * interval.seconds else outage.ended
+        ended = interval.t if is_unserved else outage.ended
         outage = replace(outage, tried_at=interval.t, ended=ended, is_ongoing=True)
         outage = replace(outage, attempts=outage.attempts + attempts, backoff_s=max(outage.backoff_s, silence_s))
     elif silence_s > max(OUTAGE_S, ERROR_RATE_RATIO * outage.backoff_s):  # too long even for an exponential backoff

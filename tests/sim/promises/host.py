@@ -162,6 +162,7 @@ class Host:
 
     def _install_clocks(self) -> None:
         time.monotonic = time.perf_counter = self.loop.time
+        time.thread_time = lambda: 0.0  # Otherwise, a CPU budget sleeps at other times in each run of a seed.
         time.clock_gettime = lambda _: self.loop.time()
         time.time = lambda: self._world.spec.epoch + self.loop.time()
         random.seed(self._world.spec.seed)

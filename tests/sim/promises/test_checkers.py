@@ -165,6 +165,11 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((1000950,), id="one server is the last to show that a slow link has recovered"),
         pytest.param((1001523,), id="a hang begins beside batch jobs in a new session"),
         pytest.param((1001640,), id="logins fail while other clients succeed"),
+        pytest.param((1101007,), id="only an earlier cause has named a store"),
+        pytest.param((1101394,), id="a late stop takes effect during its revert"),
+        pytest.param((1101424,), id="a limit cannot be marked"),
+        pytest.param((1101509,), id="the console inspects TiDB in the last second of a hang"),
+        pytest.param((1101627,), id="packet loss teaches a store link its first probe rate"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:

@@ -76,8 +76,7 @@ class StoreLinksDetector(Detector):
 
         # An overloaded host also produces several slow probes per second, so only fast ones prove that all are counted.
         baseline_rate = rates.expected or 0.0
-        baseline_ms = durations.expected or 0.0
-        counts_all = baseline_rate >= 1 and baseline_ms < MIN_LATE_MS
+        counts_all = baseline_rate >= 1 and durations.expected is not None and durations.expected < MIN_LATE_MS
         if not counts_all and mean_ms is not None:
             has_many_slow_probes = rate >= MIN_LATE_RATE and mean_ms >= MIN_LATE_MS
             if has_many_slow_probes:
