@@ -119,7 +119,8 @@ intent ───► applying ───► applied ───► verified
   └──► reverted: nothing was changed            └──► partial, failed: stuck
 ```
 
-- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later, or after a cut link returns.
+- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later, plus a shutdown's grace period, or after
+  a cut link returns.
   Until then, a **watched** fault is checked every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
   If the call is a graceful shutdown, the revert is PARTIAL.
 - A **stuck** injection blocks new ones until a revert succeeds or its container is removed.
