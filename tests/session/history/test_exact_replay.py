@@ -51,4 +51,10 @@ def test_replay_finds_the_incidents_of_its_session(
         ):
             diagnosed = run_in_virtual_time(run_session(recording))
         assert diagnosed
-        assert evaluate_record(read_record(recording.path), blind=blind).diagnosed == diagnosed
+        replayed = evaluate_record(read_record(recording.path), blind=blind).diagnosed
+
+    for before, after in zip(diagnosed, replayed, strict=True):
+        assert (after.incident, after.diagnosis) == (before.incident, before.diagnosis)
+        # Only the session keeps its injections out of the baseline, and not just their incidents.
+        assert after.impact.stalled_s == pytest.approx(before.impact.stalled_s, abs=0.1)
+        assert after.impact.errors == before.impact.errors
