@@ -371,7 +371,8 @@ def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[
 def _rank_cause(cause: Cause, episode: Episode, relation: Relation) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
-    is_apart = abs(later_s) > root.row.timing.slack_s
+    # A long slack means that the cause may be older than it looks, which brings it no closer to a later episode.
+    is_apart = abs(later_s) > root.row.timing.slack_s or later_s < -SHORT_S
     # A cause known only from client symptoms must not outrank a cause with a known component.
     is_vague = not cause.components and root.strength is EvidenceStrength.SHARED_EFFECT
     is_own_fact = cause.is_reported and episode.finding.component in cause.components

@@ -254,6 +254,16 @@ def test_repeated_cpu_waits_under_same_load_are_one_incident() -> None:
     assert len(incidents) == 1
 
 
+def test_sql_errors_after_a_kill_belong_to_the_kill_and_not_to_earlier_load() -> None:
+    load, kill = fuse(
+        build_finding(Symptom.FOREIGN_LOAD, None, began=22, ended=58),
+        build_finding(Symptom.EXITED, "tikv0", began=34, ended=61),
+        build_finding(Symptom.SQL_ERRORS, None, began=46, ended=51),
+    )
+    assert [finding.symptom for finding in load.findings] == [Symptom.FOREIGN_LOAD]
+    assert [finding.symptom for finding in kill.findings] == [Symptom.EXITED, Symptom.SQL_ERRORS]
+
+
 def test_stale_connection_error_opens_no_new_incident() -> None:
     pause = build_finding(Symptom.PAUSED, "tikv2", began=10, ended=30)
     partition = build_finding(Symptom.PEERS_LOST, "tikv0", began=150, ended=200)
