@@ -315,7 +315,7 @@ class Outage(Struct, frozen=True):
     attempts: float = 0.0  # failed requests, plus the seconds that sessions have waited
     backoff_s: float = 0.0  # the longest time between two attempts
     tolerated_successes: float = 0.0  # how many more can be attributed to monitoring queries
-    own_successes: float = 0.0  # the console's own statements that the next interval with successes may contain
+    inspection_queries: float = 0.0  # how many of the next successes may be the console's inspection queries
 
 
 class OutageState(Struct, frozen=True):

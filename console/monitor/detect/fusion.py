@@ -378,7 +378,7 @@ def _rank_cause(cause: Cause, episode: Episode, relation: Relation) -> _CauseRan
     is_own_fact = cause.is_reported and episode.finding.component in cause.components
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_remainder,
-        lacks_own_fact=not (is_own_fact and relation is not Relation.AFTERMATH),
+        lacks_own_fact=not is_own_fact or relation is Relation.AFTERMATH,
         relation=max(relation, Relation.EFFECT) if is_vague else relation,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,

@@ -59,7 +59,7 @@ def discount_inspection(load: Workload) -> Workload:
     if outage is None or not load.by_sql:
         return load
     tolerated = outage.tolerated_successes + _BURST_SUCCESSES
-    outage = replace(outage, tolerated_successes=tolerated, own_successes=_BURST_SUCCESSES)
+    outage = replace(outage, tolerated_successes=tolerated, inspection_queries=_BURST_SUCCESSES)
     return replace(load, outages=replace(load.outages, current=outage))
 
 
@@ -109,9 +109,11 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     min_tolerated = -_BURST_SUCCESSES if may_borrow else 0.0
     if (successes and tolerated <= min_tolerated) or silence_s > MAX_BRIDGED_S:
         return None
-    is_unserved = successes <= max(outage.own_successes, MIN_CLIENT_OPS * interval.seconds)
-    own_successes = 0.0 if successes else outage.own_successes
-    outage = replace(outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES), own_successes=own_successes)
+    is_unserved = successes <= max(outage.inspection_queries, MIN_CLIENT_OPS * interval.seconds)
+    inspection_queries = 0.0 if successes else outage.inspection_queries
+    outage = replace(
+        outage, tolerated_successes=min(tolerated, _MAX_TOLERATED_SUCCESSES), inspection_queries=inspection_queries
+    )
 
     if attempts:
         ended = interval.t if is_unserved else outage.ended

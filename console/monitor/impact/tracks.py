@@ -104,11 +104,8 @@ class TrafficTrack:
         facts = []
         for sample in sources.convert_intervals(intervals, self._source):
             outage = _find_outage(sample, outages) if outages else None
-            # Logins begin to fail while the last statements still succeed.
-            nearby = _find_outage(sample, outages, HOLD_S) if sample.sessions.failed_logins else None
-            if nearby is not None or is_in_any(sample, login_failures):
-                logins = sample.sessions.failed_logins - (nearby or state).usual_logins_per_s * sample.seconds
-                sample = replace(sample, errors=sample.errors + max(0, round(logins)))
+            if sample.sessions.failed_logins:
+                sample = _add_login_errors(sample, outages, login_failures, state)
             facts.append(Facts(sample, bool(faults) and is_in_any(sample, faults), outage is not None))
         return facts
 
@@ -144,6 +141,17 @@ def _count_until(series: Sequence[_Timed], t: float) -> int:
 def _find_outage(sample: TrafficSample, outages: Sequence[Outage], margin_s: float = 0.0) -> Outage | None:
     middle = sample.t - sample.seconds / 2
     return next((each for each in outages if each.began - margin_s < middle < each.ended + margin_s), None)
+
+
+def _add_login_errors(
+    sample: TrafficSample, outages: Sequence[Outage], login_failures: Sequence[Period], state: OutageState
+) -> TrafficSample:
+    """Count the failed logins beyond those of health checks as errors, if they belong to an outage or an incident."""
+    nearby = _find_outage(sample, outages, HOLD_S)  # Logins begin to fail while the last statements still succeed.
+    if nearby is None and not is_in_any(sample, login_failures):
+        return sample
+    logins = sample.sessions.failed_logins - (nearby or state).usual_logins_per_s * sample.seconds
+    return replace(sample, errors=sample.errors + max(0, round(logins)))
 
 
 def _label(sample: RatedSample, periods: Sequence[ImpactPeriod]) -> RatedSample:
