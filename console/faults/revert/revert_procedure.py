@@ -12,6 +12,7 @@ until then.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from typing import Any
@@ -214,6 +215,13 @@ def get_pending_seconds(injection: Injection) -> float:
     return max(0.0, injection.pending_until_boot - read_boot_clock())
 
 
+def _describe_risk(remaining_s: float) -> str:
+    """Return why an unanswered inject call keeps its injection live, as a relative clause."""
+    if remaining_s > 0:
+        return f"which may still take effect: monitoring for another {math.ceil(remaining_s)}s"
+    return "which may have taken effect during the revert: the revert will be retried"
+
+
 def _has_grace_period(injection: Injection) -> bool:
     parameters = injection.undo.get("params")
     return isinstance(parameters, dict) and bool(parameters.get("grace"))
@@ -269,10 +277,7 @@ class _ResultRecorder:
             # live until that is no longer possible.
             is_complete = outcome is Outcome.COMPLETE
             journal_event = InjectionEvent.RECOVERED_EARLY if is_complete else InjectionEvent.REVERT_POSTPONED
-            detail += (
-                f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
-                f"monitoring for another {remaining_s:.0f}s"
-            )
+            detail += f"; {self.lab.controller} never responded to the inject request, {_describe_risk(remaining_s)}"
             if is_complete and _has_grace_period(self.injection):
                 outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
 

@@ -326,6 +326,14 @@ def test_pending_call_keeps_the_injection_live(harness, response, instance, stat
     assert ("monitoring for another 1s" in result.detail) == is_monitored
 
 
+def test_failed_revert_is_retried_if_the_call_expired_meanwhile(harness) -> None:
+    harness.kind.revert = Call(DENIED)
+    harness.patch(read_boot_clock=lambda: BOOT_CLOCK_S + 2 * len(harness.kind.revert.times))
+    result = harness.revert(pending_until_boot=BOOT_CLOCK_S + 1)
+    assert harness.stored_state == "REVERTING"
+    assert result.detail.endswith("may have taken effect during the revert: the revert will be retried")
+
+
 @pytest.mark.parametrize(("grace_s", "outcome"), [(10, Outcome.PARTIAL), (0, Outcome.COMPLETE)])
 def test_pending_graceful_shutdown_is_not_reported_as_reverted(harness, grace_s, outcome) -> None:
     undo = {**ACTIVE.undo, "params": {"grace": grace_s}}
