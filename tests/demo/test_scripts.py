@@ -13,6 +13,7 @@ from console.demo.script import ChapterAct, ScriptError, load_scripts, read_scri
 from console.demo.tape.virtual_session import play_demo
 from console.model.exit_codes import ExitCode
 from console.model.health.component_status import UNSEEN
+from console.model.impact_periods import Source
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
@@ -51,6 +52,13 @@ def test_script_plays_to_its_end(name: str) -> None:
     chapter_count = len(load_scripts()[name].chapter)
     assert started_chapters == list(range(1, chapter_count + 1))
     assert not finished.frames[-1].active  # A frame is a snapshot of the UI state, and `active` lists its faults.
+
+
+@pytest.mark.thorough
+def test_app_chart_omits_the_throughput_from_before_the_app_started() -> None:
+    history = play_demo(load_scripts()["app"], seed=2).frames[-1].impact.history
+    assert history.source is Source.APPLICATION
+    assert max(sample.ops for sample in history.samples) < 10 * history.baseline_ops  # The workload runs at 3,000.
 
 
 def test_every_script_has_a_test_case() -> None:

@@ -234,6 +234,8 @@ def _extend_history(earlier: TrafficHistory, impact: ClientImpact) -> TrafficHis
     had_sql_clients = traffic.source is Source.TIDB and traffic.span.seconds > 0
     if traffic.source.is_server_side and not had_sql_clients and impact.shows_probes:
         return earlier  # the read probes say more than these counters
+    if (earlier.source is Source.APPLICATION) != (traffic.source is Source.APPLICATION):
+        earlier = TrafficHistory()  # App probes have a fixed rate, so they cannot share a chart with throughput.
     samples = traffic.samples
     if earlier.samples:
         since = earlier.samples[-1].t
