@@ -121,7 +121,8 @@ def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
 def _split_cells(text: str, style: Style | None, colours: ColorSystem) -> tuple[Cell, ...]:
     pen = blank_pen = PLAIN_PEN
     if style is not None:
-        pen, blank_pen = _build_pens(style, colours)
+        # Selectable text has its position in its style's metadata. Each log row would add to the style caches.
+        pen, blank_pen = _build_pens(style.clear_meta_and_links(), colours)
     blank = (" ", blank_pen)
     cell_texts = text if text.isascii() else _split_text(text)
     return tuple([blank if cell_text == " " else (cell_text, pen) for cell_text in cell_texts])

@@ -85,3 +85,13 @@ def test_terminal_in_an_unknown_state_is_repainted() -> None:
     first = draw(image, "up", row=0, style=2)
     image.forget_cells()
     assert draw(image, "up", row=0, style=2) == first != ""
+
+
+def test_selectable_rows_do_not_fill_the_style_cache() -> None:
+    image = TerminalImage()
+    strip = build_strip([("row", 1)])
+    image.build_update([(0, 0, strip)], ColorSystem.TRUECOLOR)
+    misses = Strip.render_ansi.cache_info().misses
+    for log_row in range(50):
+        assert image.build_update([(0, 0, strip.apply_offsets(0, log_row))], ColorSystem.TRUECOLOR) == ""
+    assert Strip.render_ansi.cache_info().misses == misses
