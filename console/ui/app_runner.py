@@ -13,6 +13,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from console.log import LOG_FILE
+from console.util.caches import release_cached_memory
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.own_process import calculate_beat_delay, keep_large_buffers_off_heap
 from console.util.thread_pool import install_thread_pool
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HANGUP_EXIT_CODE = 128 + signal.SIGHUP
 TERMINAL_CHECK_PERIOD_S = 2.0
+MEMORY_RELEASE_PERIOD_S = 300.0
 MAX_DIMENSION_DIGITS = 3
 SCREEN_ERRORS_MESSAGE = "UI errors occurred."
 
@@ -162,15 +164,23 @@ async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: t
 
     app.on_driver = lambda: _guard_resume(ttys)
     terminal_watch = loop.create_task(_watch_terminal(app, ttys), name="terminal")
+    memory_release = loop.create_task(_release_memory_periodically(), name="memory")
     try:
         with _tolerate_terminal_errors(end_if_terminal_gone):
             await app.run_async(mouse=mouse, size=size)
     finally:
         terminal_watch.cancel()
+        memory_release.cancel()
         if is_terminal_gone(ttys):
             app.shutdown.code = app.shutdown.code or HANGUP_EXIT_CODE
         await app.shutdown.begin("the console exited", CRASH_EXIT_CODE if app.crash else 0)
     return app.shutdown.choose_exit_code(app.return_code)
+
+
+async def _release_memory_periodically() -> None:
+    while True:
+        await asyncio.sleep(calculate_beat_delay(MEMORY_RELEASE_PERIOD_S))
+        release_cached_memory()  # This runs between polls. It holds the GIL, so a thread would not help.
 
 
 def _guard_resume(ttys: list[int]) -> None:
