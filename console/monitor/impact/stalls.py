@@ -239,7 +239,8 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
     missed_s = sum(sample.missed_s for sample in overlapping)
     if missed_s < probe_stall.seconds / 2:
         return []
-    ended = min(probe_stall.began + missed_s, overlapping[-1].ended)
+    began = max(probe_stall.began, overlapping[0].began)  # Probes can stall before the first sample.
+    ended = min(began + missed_s, overlapping[-1].ended)
     return [Stall(Period(ended - missed_s, ended), gaps=())]
 
 

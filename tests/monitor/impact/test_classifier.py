@@ -18,9 +18,11 @@ import pytest
 
 from console.model.application import Period
 from console.model.cluster import SqlServer
-from console.model.impact_periods import ImpactType
+from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord
+from console.monitor.impact.baseline import Baseline, RatedSample
+from console.monitor.impact.classifier import classify_samples
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.impact_text import describe_impact, summarize_impact
 from console.session.fault_records.events import list_record_events
@@ -201,6 +203,13 @@ def test_probe_stall_is_reported_if_a_tidb_cluster_has_only_store_counters() -> 
     cluster = fold_rounds(ROUNDS_WITH_STALL, build_cluster([100] * 20, by_stores=True))
     with_tidb = replace(cluster, sql_servers={"tidb0": SqlServer()})
     assert summarize_impact(summarize(with_tidb)) == "read probes stalled 13s"
+
+
+def test_probe_stall_that_precedes_the_traffic_samples_is_placed_within_them() -> None:
+    coarse = RatedSample(16, 24, 25, 0, None, Baseline(ops=100), share=0.25, is_in_fault=False)
+    normal = replace(coarse, began=24, ended=25, ops=100, share=1.0)
+    (period,) = classify_samples([coarse, normal], Source.TIDB, probe_stalls=[Period(9, 17)])
+    assert (period.type, period.span) == (ImpactType.STALLED, Period(16, 22))
 
 
 def read_client_state(cluster, *incidents: Incident) -> str:
