@@ -279,7 +279,8 @@ def _describe_folder(lab: Lab) -> str:
 def _describe_marker(lab: Lab | None, marker: Marker) -> ForeignFault:
     owner = clean_line(marker.owner, 80)
     forget_command = f"chaos-console revert {marker.id} --forget"
-    is_overdue = (time.time() if lab is None else lab.read_wall()) > marker.expires
+    now = time.time() if lab is None else lab.read_wall()
+    is_overdue = int(now) > marker.expires  # The marker's times are rounded down.
     source = (marker.owner, marker.folder, marker.lab)
     is_lost = lab is not None and source == (describe_account(), _describe_folder(lab), lab.id)
     is_hidden = marker.is_secret and not is_overdue and not is_lost  # A manual revert needs the details.
@@ -306,4 +307,5 @@ def _describe_marker(lab: Lab | None, marker: Marker) -> ForeignFault:
         is_lost=is_lost,
         began_wall=marker.began,
         origin=origin,
+        is_overdue=is_overdue,
     )

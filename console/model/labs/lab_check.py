@@ -25,6 +25,7 @@ class ForeignFault(Struct, frozen=True):
     is_lost: bool = False  # it came from this data directory, whose journal has lost it
     began_wall: int = 0  # Unix seconds
     origin: str = ""  # the owner and the expiry
+    is_overdue: bool = False
 
     @property
     def is_hidden(self) -> bool:

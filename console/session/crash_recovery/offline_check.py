@@ -141,7 +141,7 @@ async def _inspect_and_audit(db: Database, forget: str, lab: Lab) -> LabCheck:
     trail = AuditTrail(db, describe_operator())
     for fault in tuple(check.faults):
         row = {"lab": lab.id, "id": fault.id, "kind": fault.kind, "target": fault.target, "owner": fault.owner}
-        is_abandoned = fault.is_lost or lab.read_wall() > fault.expires_wall
+        is_abandoned = fault.is_lost or fault.is_overdue
         if fault.id != forget or not is_abandoned:
             await trail.append("foreign-fault", row)
             continue

@@ -87,6 +87,17 @@ async def test_overdue_fault_is_reported_until_repaired(
         assert (await second.actor.check_lab()).faults == []
 
 
+@pytest.mark.parametrize(("late_s", "kind"), [(0.9, "hidden"), (1.0, "pause")])
+async def test_secret_fault_is_hidden_throughout_its_last_second(
+    injector: Injector, second: Injector, lab: DockerLab, late_s: float, kind: str
+) -> None:
+    await injector.inject_or_fail("pause", "tikv1")
+    (marker,), _ = await read_markers(lab)
+    await write_marker(lab, replace(marker, is_secret=True))
+    with mock.patch.object(second.actor.lab, "read_wall", return_value=marker.expires + late_s):
+        assert [fault.kind for fault in (await second.actor.check_lab()).faults] == [kind]
+
+
 async def test_stop_is_reported_while_its_target_is_still_running(
     lab_env: LabEnv, injector: Injector, second: Injector, lab: DockerLab
 ) -> None:

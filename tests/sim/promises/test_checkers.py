@@ -170,6 +170,8 @@ def test_same_seed_gives_the_same_history() -> None:
         pytest.param((1101424,), id="a limit cannot be marked"),
         pytest.param((1101509,), id="the console inspects TiDB in the last second of a hang"),
         pytest.param((1101627,), id="packet loss teaches a store link its first probe rate"),
+        pytest.param((1309264,), id="probes stall before the first traffic sample"),
+        pytest.param((1309696,), id="a secret fault is listed in its last second"),
     ],
 )
 def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
