@@ -27,7 +27,6 @@ from console.model.experiment import (
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_types import FAULTS
 from console.model.incidents.incident import Incident
-from console.model.injections.refusal_code import RefusalCode
 from console.model.results.run_values import RunEvent
 from console.model.scratch import ServerSetting
 from console.model.servers.election_settings import RaftSettings
@@ -210,7 +209,7 @@ class RunState:
     @property
     def is_partly_applied(self) -> bool:
         """Whether an injection failed midway, so that it may have taken effect."""
-        return self.refusal is not None and self.refusal.code == RefusalCode.NOT_APPLIED
+        return self.refusal is not None and self.refusal.code.was_attempted
 
     def list_expected_exits(self) -> list[ExpectedExit]:
         """Return the periods in which process exits are expected: from each injection until its revert is verified."""

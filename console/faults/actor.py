@@ -11,9 +11,8 @@ from console.model.fault import (
     ASKED_FOR,
     DETACHED_OWNER,
     Injection,
-    InjectionEvent,
     InjectionRequest,
-    Outcome,
+    InjectionState,
     Preview,
     Refusal,
     Revert,
@@ -26,17 +25,18 @@ from console.model.platform import PlatformError
 from console.model.retry import Backoff
 from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
+from console.storage.leases import has_watchdog
 
 from .apply import Applier
 from .injection_planner import InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
-from .other_users.foreign_faults import check_lab, claim_targets, lacks_marker_api
+from .other_users.foreign_faults import check_lab, claim_targets
 from .other_users.marker_evidence import LIMIT_KINDS
-from .other_users.markers import release_markers
+from .other_users.markers import lacks_marker_api, release_markers
 from .platform import get_platform
-from .revert.revert_procedure import Progress, RevertPace, find_worst_outcome
-from .revert.revert_scheduler import RevertScheduler, UndoneListener
+from .revert.loop import RevertLoop
+from .revert.revert_procedure import Progress, RevertPace, UndoneListener, find_worst_outcome, withdraw
 from .safety.guard import depends_on_quorum
 from .safety.guard_input_reader import ClusterReader
 
@@ -75,15 +75,12 @@ class Actor(LabControl):
         self.is_ready.set()
         self._planner = InjectionPlanner(self)
         self._applier = Applier(lab, self.registry, clock)
-        self._scheduler = RevertScheduler(lab, self.registry, self._record_revert, pace, policy.owner)
+        owner = "" if policy.detached else policy.owner  # The watchdog looks after detached faults.
+        self.revert_loop = RevertLoop(lab, db, self.registry, self.audit, owner, pace)
+        self._watchdog_error = ""
         self._inject_lock = asyncio.Lock()
         self._kill_switch = asyncio.Event()  # Replaced after each use.
         self._preparing: asyncio.Task[None] | None = None
-
-    @property
-    def idle(self) -> bool:
-        """True when nothing is being applied or reverted."""
-        return not (self.registry.busy or self._scheduler.background_tasks)
 
     # -- injecting --------------------------------------------------------------------------------------------------
 
@@ -158,11 +155,20 @@ class Actor(LabControl):
 
             errors = await self._applier.apply_all(injections, kill_switch.is_set)
             if errors:
-                results = await self.revert_injections(ids, "injection failed")
-                return Refusal(RefusalCode.NOT_APPLIED, f"{errors[0]}; {_describe_failed_start(results)}")
+                return await self._revert_failed_start(ids, errors[0])
             applied = tuple(self.registry[i] for i in ids)
             await release_markers(self.lab, [each.id for each in applied if not each.state.live])  # one-shot faults
             return applied
+
+    async def _revert_failed_start(self, ids: Sequence[str], error: str) -> Refusal:
+        results = await self.revert_injections(ids, "injection failed")
+        unfinished = [result for result in results if self.registry[result.injection].state.live]
+        if not unfinished:
+            return Refusal(RefusalCode.NOT_APPLIED, f"{error}; all injected faults were reverted")
+        await self.replace_watchdog()
+        worst = find_worst_outcome(unfinished)
+        detail = next(result.detail for result in unfinished if result.outcome is worst)
+        return Refusal(RefusalCode.MAY_BE_ACTIVE, f"{error}; revert: {worst.value}, {detail}")
 
     async def _prepare_plan(
         self, request: InjectionRequest, read_cluster: ClusterReader, kill_switch: asyncio.Event
@@ -205,7 +211,7 @@ class Actor(LabControl):
     async def _withdraw(self, planned: Sequence[Injection]) -> None:
         for injection in planned:
             with contextlib.suppress(StorageError):
-                await self.journal.transition(injection, InjectionEvent.WITHDRAWN, "never started")
+                await withdraw(self.journal, injection, "never started")
             self.registry.forget(injection.id)
 
     async def _write_intents(self, planned: Sequence[Injection]) -> Refusal | None:
@@ -244,15 +250,7 @@ class Actor(LabControl):
         Args:
             reason: The reason for the revert, recorded in the journal and the audit log.
         """
-        return await self._scheduler.revert_injections(ids, reason, progress, on_undone)
-
-    def list_due(self) -> list[Injection]:
-        """Return the live injections that have expired, ended early, or need a failed revert to be retried."""
-        return self._scheduler.poll_due()
-
-    def get_early_end(self, injection_id: str) -> str:
-        """Return the reason why an injection ended early, or an empty string if it did not."""
-        return self._scheduler.early_ends.get(injection_id, "")
+        return await self.revert_loop.revert(ids, reason, progress, on_undone)
 
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
         """Return the injections that the kill switch reverts.
@@ -292,16 +290,6 @@ class Actor(LabControl):
             )
         return check
 
-    async def _record_revert(self, result: Revert) -> None:
-        await self.record_action(
-            "revert",
-            id=result.injection,
-            kind=result.kind,
-            reason=result.reason,
-            outcome=result.outcome,
-            detail=result.detail,
-        )
-
     # -- leaving ----------------------------------------------------------------------------------------------------
 
     async def detach(self) -> None:
@@ -310,18 +298,21 @@ class Actor(LabControl):
             self.registry.put(await self.journal.hand_over(injection, DETACHED_OWNER, "its console exited"))
         await self.record_action("detach", ids=[i.id for i in self.live])
 
-    async def ensure_leftovers_watched(self) -> None:
-        """Start a watchdog if an earlier console left faults active, so that they are reverted even if this one exits.
-
-        Raises OSError or StorageError.
-        """
-        if self._before_first is not None and any(not i.state.stuck for i in self.live):
-            await self._before_first()
-
-
-def _describe_failed_start(results: Sequence[Revert]) -> str:
-    worst = find_worst_outcome(results)
-    if worst is Outcome.COMPLETE:
-        return "all injected faults were reverted"
-    worst_results = [result for result in results if result.outcome is worst]
-    return f"revert: {worst.value}, {worst_results[0].detail}"
+    async def replace_watchdog(self) -> None:
+        """Start a watchdog if a fault is unfinished and none is on duty, so that it is reverted after this exits."""
+        has_faults = any(injection.state is not InjectionState.INTENT for injection in self.live)
+        if self._before_first is None or not has_faults or self.db.is_deleted or self.db.untrusted:
+            return
+        try:
+            if not await has_watchdog(self.db, self.lab.id):
+                if self.db.unwritable:
+                    raise StorageError(self.db.unwritable)
+                await self._before_first()
+                await self.record_action("watchdog-replaced")
+                self.lab.report_wait("no watchdog was running, so a new one was started")
+            self._watchdog_error = ""
+        except (OSError, StorageError) as error:
+            if str(error) != self._watchdog_error:
+                self._watchdog_error = str(error)
+                remedy = "if this console exits with a fault active, run `chaos-console revert`"
+                self.lab.report_wait(f"no watchdog can run ({error}); {remedy}")

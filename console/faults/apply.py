@@ -91,7 +91,10 @@ class Applier:
             call.result()
             injection = await self._advance_state(injection, InjectionEvent.CALL_ANSWERED)
             effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))
-            event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
+            event = InjectionEvent.EFFECT_FOUND
+            if kind.spec.momentary:  # It ends here, so only its marker is left.
+                event = InjectionEvent.ENDED_ITSELF
+                injection = replace(injection, pending_until_boot=read_boot_clock())
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
             reason = str(error) or f"{self._lab.controller} timed out{self._lab.timeout_hint}"

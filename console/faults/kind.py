@@ -127,6 +127,10 @@ class NotConfirmedError(PlatformError):
         super().__init__(f"requested but not confirmed: {reason}")
 
 
+class ExitedAtStartError(PlatformError):
+    """A server was started, but exited before the console saw it running."""
+
+
 class RevertUnderWayError(PlatformError):
     """A revert is still in progress in the cluster. The message describes its progress."""
 

@@ -32,6 +32,7 @@ class Registry:
         self.elsewhere: ElsewhereListener = _ignore_change  # called after a change by another process
         self.calls: dict[str, asyncio.Task[None]] = {}  # engine calls by injection, until their effect is verified
         self.reverts: dict[str, asyncio.Task[Revert]] = {}  # running reverts by injection
+        self.unreleased: list[Injection] = []  # ended injections whose marker may still be in PD
         self._by_id: dict[str, Injection] = {}
         self._starting_ids: set[str] = set()
         self._journal_ids: set[str] | None = None  # as of the previous read; None before the first
@@ -99,7 +100,13 @@ class Registry:
         recent_ids = {injection.id for injection in recent_injections}
         new_ids = set() if self._journal_ids is None else recent_ids - self._journal_ids
         self._journal_ids = recent_ids
-        for injection in recent_injections:
+        unfinished = await self.journal.list_unfinished()
+        self.unreleased = [injection for injection in unfinished if not injection.state.live]
+        injections = {injection.id: injection for injection in (*recent_injections, *unfinished)}
+        for old_injection in self.live:  # It has ended, but is no longer among the recent rows.
+            if old_injection.id not in injections and (stored := await self.journal.get(old_injection.id)):
+                injections[stored.id] = stored
+        for injection in injections.values():
             before = self._by_id.get(injection.id)
             # A change made here while the journal was being read is newer than the row.
             moved_meanwhile = before is not known_injections.get(injection.id) or injection.id in self._starting_ids
@@ -116,6 +123,10 @@ class Registry:
                 is_reverted = after.state.undone or after.state is InjectionState.REVERTING
                 revert = await self.journal.find_revert_steps(after.id) if is_reverted else None
                 self.elsewhere(before, after, revert)
+            elif before is not None and before.state.live and before.state is not InjectionState.APPLYING:
+                after = replace(injection, called=before.called, returned=before.returned)
+                if after != before:  # a new owner, or the result of a retry
+                    self.put(after)
 
     async def _adopt_ended(self, injection: Injection) -> None:
         """Add an injection that another process started and ended between two reads of the journal.
@@ -140,10 +151,11 @@ class Registry:
                         known_injection, pending_until_boot=injection.pending_until_boot
                     )
 
-    async def read_result(self, injection: Injection) -> None:
+    async def read_result(self, injection: Injection) -> Injection:
         """Reload a reverted injection from the journal, falling back to its last known state if the read fails."""
         after: Injection | None = None
         with contextlib.suppress(StorageError):
             after = await self.journal.get(injection.id)
         after = after or self.journal.get_latest(injection)
         self.put(replace(after, called=injection.called, returned=injection.returned))
+        return after

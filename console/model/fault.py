@@ -180,6 +180,9 @@ SAME_REQUEST_S = 1.0  # injections planned within this time belong to the same r
 DETACHED_OWNER = "detached"
 ASKED_FOR = "requested"  # revert reason: the user requested it
 DURATION_OVER = "duration expired"  # revert reason: automatic expiry
+HOST_REBOOTED = "the host rebooted"
+CONSOLE_EXITED = "its console exited"
+LATE_CALL = "the injection was delayed"
 ENDED_EARLY = "ended early"  # prefix of the revert reason when only cleanup remains
 
 
@@ -188,7 +191,7 @@ class InjectionState(LabeledEnum):
 
     A platform call that never returned can still take effect until `pending_until_boot`. A revert that succeeds
     before then moves to WATCHED, where the fault is rechecked until that deadline passes. PARTIAL and FAILED are
-    *stuck* states, which require manual intervention and block new injections.
+    *stuck* states, which block new injections until a recheck finds the target healthy.
     """
 
     INTENT = "intent"  # planned; the engine has not been called
@@ -201,20 +204,21 @@ class InjectionState(LabeledEnum):
     GONE = "gone-with-target", "target removed"  # the instance was removed, and the fault with it
     PARTIAL = "partial"  # reverted, but something did not recover
     FAILED = "failed"  # could not be reverted
+    FORGOTTEN = "forgotten"  # the user ended the attempts, so the revert was never verified
 
     @property
     def live(self) -> bool:
         """Whether the fault may still be affecting the system."""
-        return self not in (InjectionState.REVERTED, InjectionState.GONE)
+        return self not in (InjectionState.REVERTED, InjectionState.GONE, InjectionState.FORGOTTEN)
 
     @property
     def undone(self) -> bool:
         """Whether the fault was reverted, even if a pending platform call may still take effect."""
-        return self in (InjectionState.REVERTED, InjectionState.GONE, InjectionState.WATCHED)
+        return not self.live or self is InjectionState.WATCHED
 
     @property
     def stuck(self) -> bool:
-        """Whether manual intervention is required."""
+        """Whether the last revert reached the platform, but did not restore the target."""
         return self in (InjectionState.PARTIAL, InjectionState.FAILED)
 
 
@@ -253,6 +257,7 @@ class InjectionEvent(Enum):
     NOT_RECOVERED = _ANYONE, None, InjectionState.PARTIAL, "reverted, but the target is unhealthy"
     NOT_CONFIRMED = _ANYONE, None, InjectionState.PARTIAL, "the platform accepted the revert but has not confirmed it"
     REVERT_FAILED = _ANYONE, None, InjectionState.FAILED, "the revert failed"
+    FORGOTTEN = _ANYONE, None, InjectionState.FORGOTTEN, "the user ran `revert --forget`"
 
     def __init__(self, by: str, before: InjectionState | None, after: InjectionState, meaning: str) -> None:
         self.by = by
@@ -286,13 +291,19 @@ class Injection(Struct, frozen=True):
     owner: str = ""  # the fault ends if this console exits; with DETACHED_OWNER it runs its full duration
     boot: str = ""  # host boot ID; `expires_boot` uses this boot's monotonic clock
     expires_boot: float = 0.0
-    # The boot-clock deadline for a pending engine call to take effect, or 0.
+    # The boot-clock deadline for a pending engine call to take effect, or 0. Once the injection has ended, it is
+    # nonzero for as long as its marker may still be in PD.
     pending_until_boot: float = field(default=0.0, name="lands_boot")
     undo: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
     note: str = ""
     verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
+    partial_count: int = 0  # how many of its reverts ended as PARTIAL
     called: float | None = None  # session time just before the engine call
     returned: float | None = None  # session time when the call returned
+
+    def get_pending_seconds(self, boot: str, now: float) -> float:
+        """Return for how long an unanswered inject call may still take effect, given the boot ID and boot clock."""
+        return max(0.0, self.pending_until_boot - now) if self.boot == boot and self.state.live else 0.0
 
     @property
     def component(self) -> str:
@@ -387,6 +398,11 @@ class Refusal(Struct, frozen=True):
 
     code: RefusalCode
     reason: str
+
+    @property
+    def label(self) -> str:
+        """The word that introduces it on screen. A fault that may be active is never called refused."""
+        return "unconfirmed" if self.code is RefusalCode.MAY_BE_ACTIVE else "refused"
 
 
 class TransientRefusal(Refusal, frozen=True):

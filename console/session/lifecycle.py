@@ -83,6 +83,8 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     await parts.sources.close()
     await parts.ticket_writer.close()
     if resources.actor is not None:
+        await resources.actor.revert_loop.aclose()
+        await resources.actor.replace_watchdog()
         await resources.actor.lab.close()
     if resources.supervisor is not None:
         await resources.supervisor.release_lease()

@@ -101,6 +101,7 @@ class Session(SessionParts):
     def _start_background_tasks(self) -> None:
         start_background_tasks(self)
         if self.resources.supervisor is not None and not self.resources.embedded:
+            self.tasks.start("watchdog", self.resources.supervisor.keep_watchdog_running())
             self.tasks.start("first sweep", self.resources.supervisor.sweep_leftovers(self))
             self.tasks.start("sweep", self.resources.supervisor.keep_sweeping(self))
 
@@ -108,8 +109,8 @@ class Session(SessionParts):
         """Run a background task, which is canceled when the session closes."""
         self.tasks.start(name, work)
 
-    def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts that are due now, as coroutines to be started."""
+    def collect_due_reverts(self) -> Sequence[Coroutine[Any, Any, object]]:
+        """Return the reverts for met abort conditions, as coroutines to be started."""
         return self.operations.collect_due_reverts()
 
     @property

@@ -11,12 +11,15 @@ from typing import Any
 from console.faults.cross_platform.builtin_load import BUILTIN_LOAD_KINDS
 from console.faults.injection_planner import build_refused_preview, refuse_unchecked
 from console.faults.platform import get_platform
-from console.faults.revert.revert_procedure import describe_early_end, find_worst_outcome
-from console.faults.revert.revert_scheduler import describe_expiry
+from console.faults.revert.revert_procedure import find_worst_outcome
 from console.model.clients.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
 from console.model.cluster import Cluster
 from console.model.fault import (
     ASKED_FOR,
+    CONSOLE_EXITED,
+    DURATION_OVER,
+    HOST_REBOOTED,
+    LATE_CALL,
     Availability,
     Injection,
     InjectionRequest,
@@ -64,10 +67,12 @@ from .resources import SessionResources
 from .task_controller import TaskController
 
 REVERTING_STATE = InjectionState.REVERTING
-# The timeline text and revert reason for a revert that must be repeated.
+# The timeline text for each reason of an automatic revert.
 _DUE_WORDING = {
-    InjectionState.REVERTING: ("has no verified revert yet; checking it", "an earlier revert did not finish"),
-    InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
+    DURATION_OVER: "expired",
+    HOST_REBOOTED: "expired",
+    CONSOLE_EXITED: "is from an earlier session; reverting it",
+    LATE_CALL: "may have taken effect after its revert; reverting it again",
 }
 FRESH_DATA_TIMEOUT_S = 30.0  # a busy host delays responses, which should not block a fault; outlasts one preflight
 MAX_PREFLIGHT_DELAY_S = 30.0
@@ -124,6 +129,9 @@ class Operations:
         """
         if self.actor is not None:
             self.actor.set_listeners(self._changed, self._report_external_change, self._report_audit_failure)
+            self.actor.revert_loop.revert_due = self._revert_due
+            self.actor.revert_loop.on_undone = self._report_removal
+            self.actor.revert_loop.on_retried = self._report_result
             self.faults = tuple(FaultEntry(fault, NOT_CHECKED) for fault in self.actor.faults)
 
     async def check_availability(self) -> None:
@@ -224,7 +232,7 @@ class Operations:
         assert self.actor is not None
         tried_at = None
         attempts = []
-        if refusal.code == RefusalCode.NOT_APPLIED:
+        if refusal.code.was_attempted:
             tried_at = asked_at
             for injection in self.actor.injections:
                 is_recent = injection.called is not None and injection.called >= asked_at
@@ -361,34 +369,17 @@ class Operations:
             self._emit(Noted(self._now(), "console", message, "warn"))
         return check
 
-    def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
-        """Return coroutines for the reverts that are due.
-
-        The caller runs them in the background, because a revert can take a minute.
-        """
-        return [*self._collect_expired(), *self._collect_aborted()]
-
-    def _collect_expired(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts of injections that have expired or ended early."""
-        if self.actor is None:
-            return []
-        ids_by_reason: dict[str, list[str]] = {}
-        notes = []
-        for injection in self.actor.list_due():
-            text, reason = _DUE_WORDING.get(injection.state, ("expired", describe_expiry(injection)))
-            place = injection.place
-            if early_end := self.actor.get_early_end(injection.id):
-                text = f"ended early: {early_end}"
-                reason = describe_early_end(early_end)
-                place = injection.component
-            notes.append(f"{injection.kind} on {place} {text}")
-            ids_by_reason.setdefault(reason, []).append(injection.id)
+    async def _revert_due(self, ids: Sequence[str], reason: str) -> None:
+        assert self.actor is not None
+        due = [each for each in self.actor.live if each.id in ids]
+        text = _DUE_WORDING.get(reason, reason)
+        notes = [f"{each.kind} on {each.place if len(due) > 1 else each.component} {text}" for each in due]
         for note in dict.fromkeys(notes):  # The injections of a host or zone fault share one note.
             self._emit(Noted(self._now(), "console", note))
-        return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
+        await self.revert_injections(ids, reason)
 
-    def _collect_aborted(self) -> list[Coroutine[Any, Any, None]]:
-        """Return the reverts of injections whose abort condition is met."""
+    def collect_due_reverts(self) -> list[Coroutine[Any, Any, None]]:
+        """Return the reverts of injections whose abort condition is met, for the caller to run in the background."""
         if self.actor is None or not self._abort_watches:
             return []
         active = {each.id: each for each in self.actor.live if each.state is not REVERTING_STATE}
@@ -422,9 +413,11 @@ class Operations:
 
     def _report_result(self, result: Revert) -> None:
         self._emit(Reverted(self._now(), result))
-        if self.progress is not None and not self.progress.finished:
-            results = (*self.progress.results, result)
-            self.progress = replace(self.progress, done=self.progress.done + 1, results=results)
+        if self.progress is not None:
+            results = {each.injection: each for each in self.progress.results}
+            if result.injection in results or not self.progress.finished:  # A retry replaces the earlier result.
+                results[result.injection] = result
+                self.progress = replace(self.progress, done=len(results), results=tuple(results.values()))
         self._score_diagnoses(result)
         self._changed()
 

@@ -13,7 +13,7 @@ from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster, EngineEvent, is_instance_source
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
-from console.model.fault import Outcome
+from console.model.fault import InjectionState, Outcome
 from console.model.injections.fault_record import FaultRecord
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
 from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
@@ -316,15 +316,19 @@ class Timeline:
                 self.add_event(event.t, event.source, event.text, event.tone)
             case Refused():
                 refusal = f"{event.kind} {event.selector}: {event.refusal.reason}"
-                self._log_event(TimelineEvent(event.t, "guard", f"refused {refusal}", "warn", refusal=refusal))
+                self._log_event(
+                    TimelineEvent(event.t, "guard", f"{event.refusal.label} {refusal}", "warn", refusal=refusal)
+                )
             case RevertBegun() if event.source and event.injections:
                 text = f"reverting {pluralize(len(event.injections), 'fault')}: {event.reason}"
                 self.add_event(event.t, event.source, text, "act")
             case FaultRemoved(t, injection) if event.revealed:
                 self.add_event(t, "reveal", f"hidden fault: {injection.kind} on {injection.place}", "act")
             case FaultRemoved(_, injection) if event.verified is not None:
-                text = f"{injection.kind} on {injection.component}: revert verified by another process"
-                self.add_event(event.verified, "external", text, "good")
+                is_forgotten = injection.state is InjectionState.FORGOTTEN
+                result = "forgotten, and not verified" if is_forgotten else "revert verified by another process"
+                text = f"{injection.kind} on {injection.component}: {result}"
+                self.add_event(event.verified, "external", text, "warn" if is_forgotten else "good")
             case Reverted(t, result):
                 text = f"{result.kind} on {result.component}: {result.outcome.value}, {result.detail}"
                 self.add_event(t, "revert", text, _TONE_BY_OUTCOME[result.outcome])

@@ -91,6 +91,13 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
     return path.with_name(f"{path.name}.damaged-{stamp}")
 
 
+def _read_inode(path: Path) -> int | None:
+    try:
+        return path.stat().st_ino
+    except OSError:
+        return None
+
+
 def _describe_other_writer(path: Path) -> str:
     for suffix in ("", WAL_SUFFIX, JOURNAL_SUFFIX):
         file = path.with_name(path.name + suffix)
@@ -147,6 +154,7 @@ class Database:
         self._copy_reason = copy_reason  # why `_db` is an in-memory copy; empty if it is the file
         self._is_closed = False
         self._data_version = 0
+        self._inode = _read_inode(path)
 
     @staticmethod
     async def open(path: Path, *, repair: bool = True) -> Database:
@@ -197,6 +205,11 @@ class Database:
         """
         return self._copy_reason or _describe_full_disk(self.path.parent)
 
+    @property
+    def is_deleted(self) -> bool:
+        """Whether the file was deleted or replaced after it was opened. This connection still works."""
+        return self._inode is not None and _read_inode(self.path) != self._inode
+
     async def attach(self) -> bool:
         """Try to reopen the file if this is an in-memory copy. Returns whether the file is now open.
 
@@ -213,6 +226,7 @@ class Database:
         self._db = connection
         self._lock = lock
         self._copy_reason = ""
+        self._inode = _read_inode(self.path)
         await copy.close()
         return True
 

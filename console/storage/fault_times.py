@@ -14,6 +14,7 @@ from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket
 
 from . import tickets
 from .database import Database
+from .journal import ENDED_CONDITION
 from .leases import TICKET_LEASE_PREFIX, has_living_holder
 
 MAX_INJECTIONS = 500
@@ -97,8 +98,8 @@ class FaultTime(Struct, frozen=True):
 async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
     """Return all injections that began before `until` (Unix seconds), oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT i.id, i.kind, i.lab, i.targets, i.began_wall, i.expires_wall,"
-        " (SELECT MAX(at_wall) FROM steps WHERE injection = i.id AND i.state IN ('reverted', 'gone-with-target'))"
+        "SELECT i.id, i.kind, i.lab, i.targets, i.began_wall, i.expires_wall,"  # noqa: S608 - a constant
+        f" (SELECT MAX(at_wall) FROM steps WHERE injection = i.id AND i.{ENDED_CONDITION})"
         " AS ended FROM injections i WHERE i.began_wall < ? ORDER BY i.began_wall, i.id",
         (until,),
     )

@@ -37,7 +37,12 @@ _PLAIN_COLUMNS = (
     "note",
 )
 _FIELD_BY_COLUMN = {**{name: name for name in _PLAIN_COLUMNS}, "lands_boot": "pending_until_boot"}
-LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionState.live, as SQL
+ENDED_CONDITION = "state IN ('reverted', 'gone-with-target', 'forgotten')"
+LIVE_CONDITION = f"NOT {ENDED_CONDITION}"  # InjectionState.live, as SQL
+_SELECT = (
+    "SELECT *, (SELECT COUNT(*) FROM steps WHERE injection=id AND steps.state='partial') AS partial_count"
+    " FROM injections WHERE lab=?"
+)
 
 
 class Damage(Struct, frozen=True):
@@ -149,6 +154,11 @@ class Journal:
         after = replace(injection, owner=owner, note=note)
         return await self._write_change(after, note, ("owner", "note"), require_state=injection.state)
 
+    async def set_pending(self, injection_id: str, until_boot: float) -> None:
+        """Change `pending_until_boot` of an ended injection. Raises StorageError."""
+        sql = f"UPDATE injections SET lands_boot=? WHERE id=? AND {ENDED_CONDITION}"  # noqa: S608 - a constant
+        await self._db.execute(sql, (until_boot, injection_id))
+
     async def _write_change(
         self,
         new_injection: Injection,
@@ -226,7 +236,9 @@ class Journal:
         except ConcurrentUpdateError:
             raise
         except StorageError:
-            self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)
+            partial_count = injection.partial_count + (event.after is InjectionState.PARTIAL)
+            injection = replace(injection, state=event.after, note=note, partial_count=partial_count, **changes)
+            self._unwritten[injection.id] = injection
             raise
 
     @property
@@ -241,28 +253,33 @@ class Journal:
     async def write_pending(self) -> None:
         """Retry writing the pending revert results. Raises StorageError if that still fails."""
         for injection in list(self._unwritten.values()):
-            await self._write_change(injection, injection.note, ("state", "note"))
+            try:
+                fields = ("state", "note", "pending_until_boot")
+                await self._write_change(injection, injection.note, fields, require_live=injection.state.live)
+            except ConcurrentUpdateError:  # Another process has ended it.
+                self._unwritten.pop(injection.id, None)
 
     async def list_live(self) -> list[Injection]:
         """Return the injections that may still affect the system, oldest first. Raises StorageError."""
-        sql = f"SELECT * FROM injections WHERE lab=? AND {LIVE_CONDITION} ORDER BY began_wall, id"  # noqa: S608 - a constant
-        injections = await self._read_injections(sql, self.lab)
+        injections = await self._read_injections(f"AND {LIVE_CONDITION} ORDER BY began_wall, id")
         return [injection for injection in injections if injection.state.live]  # A pending write may have closed one.
+
+    async def list_unfinished(self) -> list[Injection]:
+        """Return the live injections, and the ended ones that may still have a marker. Raises StorageError."""
+        return await self._read_injections(f"AND ({LIVE_CONDITION} OR lands_boot != 0) ORDER BY began_wall, id")
 
     async def list_recent(self, limit: int = 50) -> list[Injection]:
         """Return the newest injections, live or not, newest first. Raises StorageError."""
-        sql = "SELECT * FROM injections WHERE lab=? ORDER BY began_wall DESC, id DESC LIMIT ?"
-        return await self._read_injections(sql, self.lab, limit)
+        return await self._read_injections("ORDER BY began_wall DESC, id DESC LIMIT ?", limit)
 
     async def get(self, injection_id: str) -> Injection | None:
         """Return an injection by ID, or None. Raises StorageError."""
-        injections = await self._read_injections(
-            "SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection_id
-        )
+        injections = await self._read_injections("AND id=?", injection_id)
         return injections[0] if injections else None
 
-    async def _read_injections(self, sql: str, *values: Any) -> list[Injection]:
-        injections = [self._parse_row(row) for row in await self._db.fetch_rows(sql, values)]
+    async def _read_injections(self, clauses: str, *values: Any) -> list[Injection]:
+        rows = await self._db.fetch_rows(f"{_SELECT} {clauses}", (self.lab, *values))
+        injections = [self._parse_row(row) for row in rows]
         return [self.get_latest(injection) for injection in injections]
 
     def _parse_row(self, row: Row) -> Injection:
@@ -277,7 +294,12 @@ class Journal:
 
     async def find_revert_reason(self, injection_id: str) -> str:
         """Return the reason for an injection's last revert, or an empty string if it is unknown."""
-        sql = "SELECT note FROM steps WHERE injection=? AND state=? AND note != '' ORDER BY seq DESC LIMIT 1"
+        # The step that enters the state has the reason. Later ones have the results of retries.
+        sql = (
+            "SELECT step.note FROM steps step JOIN steps previous USING (injection) WHERE injection=? AND step.state=?"
+            " AND previous.seq=step.seq - 1 AND previous.state != step.state AND step.note != ''"
+            " ORDER BY step.seq DESC LIMIT 1"
+        )
         try:
             rows = await self._db.fetch_rows(sql, (injection_id, InjectionState.REVERTING.value))
         except StorageError:
@@ -348,6 +370,7 @@ def _parse_injection(row: Row) -> Injection:
         targets=read_column("targets", _parse_targets, ()),
         params=read_column("params", lambda text: dict(json.loads(text)), {}),
         undo=undo,
+        partial_count=row["partial_count"],
         verified=read_column("verified", lambda text: tuple(json.loads(text)), ()),
     )
     if not problems or not injection.state.live:

@@ -42,6 +42,11 @@ class Holder(Struct, frozen=True):
         return self.expires >= read_boot_clock() and self.running
 
     @property
+    def on_duty(self) -> bool:
+        """Whether the holder is alive, and not suspended by a signal."""
+        return self.alive and read_process_stat(self.pid)[0] != "T"
+
+    @property
     def running(self) -> bool:
         """Whether the holder's process is running. Use this instead of `alive` if a full disk prevents renewals."""
         return self.boot == read_boot_id() and is_process_running(self.pid)
@@ -128,6 +133,12 @@ async def find_holder(db: Database, lab: str, name: str) -> Holder | None:
     """Return a lease's holder, even if it has expired, or None. Raises StorageError."""
     rows = await db.fetch_rows("SELECT holder, pid, boot, expires FROM leases WHERE lab=? AND name=?", (lab, name))
     return Holder(rows[0]["holder"], rows[0]["pid"], rows[0]["boot"], rows[0]["expires"]) if rows else None
+
+
+async def has_watchdog(db: Database, lab: str) -> bool:
+    """Return whether a watchdog is on duty for a lab. Raises StorageError."""
+    holder = await find_holder(db, lab, WATCHDOG_LEASE)
+    return holder is not None and holder.on_duty
 
 
 async def has_living_holder(db: Database, lab: str, prefix: str) -> bool:

@@ -233,6 +233,8 @@ def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
     status = merge_results(results).status if results else CheckStatus.PASS  # A dry run has no checks.
     code = checks.choose_exit_code(status, [step.outcome for step in steps if step.outcome is not None])
     refusal_codes = [step.refusal.code for step in steps if step.refusal is not None]
+    if RefusalCode.MAY_BE_ACTIVE in refusal_codes:
+        return ExitCode.ROLLBACK
     if not refusal_codes or code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED):
         return code
     return ExitCode.NOT_RUN if refusal_codes[0] == RefusalCode.NOT_APPLIED else ExitCode.REFUSED

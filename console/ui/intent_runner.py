@@ -14,6 +14,7 @@ from typing import Any
 from console.model.clients.builtin_load import parse_load_request
 from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.injections.refusal_code import RefusalCode
 from console.model.labs.lab_check import LabCheck
 from console.model.servers.domains import normalize_selector
 from console.model.session.session_api import Demo, Live, RefusedError, SessionApi
@@ -228,14 +229,15 @@ class IntentRunner:
         result = await live.inject(request)
         form = self._get_host().overlay
         from_form = isinstance(form, PreviewForm) and form.injecting
-        if isinstance(result, Refusal):
-            if from_form and isinstance(form, PreviewForm):
-                form.show_refusal(result.reason)
-            self._app.show_notice(f"refused: {result.reason}", "warn")
-            return
-        if from_form:
+        if from_form and isinstance(result, Refusal) and result.code is not RefusalCode.MAY_BE_ACTIVE:
+            assert isinstance(form, PreviewForm)
+            form.show_refusal(result.reason)
+        elif from_form:
             self._get_host().close_overlay()
-        self._app.show_notice(*_describe_injection(result[0]))
+        if isinstance(result, Refusal):
+            self._app.show_notice(f"{result.label}: {result.reason}", "warn")
+        else:
+            self._app.show_notice(*_describe_injection(result[0]))
 
     def arm(self, reason: str) -> None:
         """Re-arm the console so that faults can be injected again."""

@@ -209,6 +209,7 @@ async def list_tripped(scenario: Scenario, *conditions: str) -> list[str]:
         assert isinstance(injections, tuple), injections
         while session.resources.actor.live:  # A virtual session has no supervisor that runs due reverts.
             await asyncio.sleep(0.5)
+            await session.resources.actor.revert_loop.poll()
             await asyncio.gather(*session.operations.collect_due_reverts())
         return [str(tripped.condition) for tripped in session.operations.tripped.values()]
 

@@ -26,7 +26,7 @@ from console.session.options import Options
 from console.storage import Database
 
 from .environment import LabEnv
-from .journal_file import stop_watchdog
+from .journal_file import map_states, stop_watchdog
 from .shell import Shell, open_shell
 
 PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
@@ -66,6 +66,13 @@ class Injector:
         assert isinstance(done, Injection), done
         return done
 
+    async def run_due_steps(self) -> dict[str, str]:
+        """Run one pass of the revert loop to its end, and return the states in the journal."""
+        await self.actor.refresh()
+        await self.actor.revert_loop.poll()
+        await self.actor.revert_loop.wait()
+        return map_states(self.database)
+
 
 InjectorFactory = Callable[..., Awaitable[Injector]]
 Sessions = Callable[..., Awaitable[Session]]
@@ -97,6 +104,7 @@ async def open_injector(lab_env: LabEnv, lab: DockerLab, tmp_path: Path) -> Asyn
     yield make
     for injector, db in made:
         await injector.actor.revert_injections([i.id for i in injector.actor.live if not i.state.stuck])
+        await injector.actor.revert_loop.aclose()
         await db.close()
 
 

@@ -54,7 +54,7 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
         assert session.resources.actor is not None
         # Verify reverts faster, because this test runs in real time.
-        session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
+        session.resources.actor.revert_loop.pace = RevertPace(stable_s=0.4, poll_s=0.05)
         rehearsal = Rehearsal(RunHarness(session, tmp_path), build_experiment(), record_step)
 
         # Planning injects nothing.

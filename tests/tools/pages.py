@@ -8,8 +8,7 @@ from itertools import groupby
 from pathlib import Path
 
 from console.faults.apply import MAX_PENDING_CALL_S
-from console.faults.revert.revert_procedure import END_PERIOD_S
-from console.faults.watchdog import CHECK_INTERVAL_S
+from console.faults.revert.next_step import MAX_PARTIAL_REVERTS, PERIOD_S, SLOW_PERIOD_S, STUCK_PERIOD_S
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
@@ -112,20 +111,29 @@ Each state is journaled before the step runs, so any process can revert the faul
 ```text
 intent ───► applying ───► applied ───► verified
   │             │            │            │
-  │             └────────────┴─────┬──────┘     ┌──► reverted, gone-with-target: ended
+  │             └────────────┴─────┬──────┘     ┌──► reverted, gone-with-target, forgotten: ended
   │                                ▼            │
   │                            reverting ───────┼──► watched: reverted, but the call may still apply
   │                                             │
   └──► reverted: nothing was changed            └──► partial, failed: stuck
 ```
 
-- A timed-out engine call can take effect up to {MAX_PENDING_CALL_S:g}s later, plus a shutdown's grace period, or after
-  a cut link returns.
-  Until then, a **watched** fault is checked every {CHECK_INTERVAL_S:g}s and reverted again if necessary.
-  If the call is a graceful shutdown, the revert is PARTIAL.
-- A **stuck** injection blocks new ones until a revert succeeds or its container is removed.
-- Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally (for example, with
-  `docker start`).
+| Injection | Next step | Period |
+| --- | --- | --- |
+| Expired, or its console has exited | Revert it. On expiry, its owner has a head start of one period. | None |
+| `verified` | Clean up if it was undone externally, as by `docker start`. | {PERIOD_S:g}s |
+| `reverting` | Undo and verify again. An unreachable platform keeps it in this state. | {PERIOD_S:g}s |
+| `watched` | Revert again if a check fails, and once the call can no longer arrive. | {PERIOD_S:g}s |
+| `failed` | The platform rejected the undo, so undo and verify again. | {STUCK_PERIOD_S:g}s |
+| `partial` | Revert again, {MAX_PARTIAL_REVERTS} times in all. Then wait for a healthy target. | {STUCK_PERIOD_S:g}s |
+| Ended, with a marker left | Delete the marker. | {PERIOD_S:g}s |
+
+A period starts when the previous step ends. After an hour of repeats, it is {SLOW_PERIOD_S:g}s. A stuck fault whose
+revert rebuilds a scratch lab only waits for a healthy target.
+
+An unanswered call can take effect up to {MAX_PENDING_CALL_S:g}s later, plus a shutdown's grace period. That wait
+restarts whenever the platform is unreachable, because TCP delivers the call when the link returns. If the call is a
+graceful shutdown, the revert is PARTIAL until then.
 
 A revert can start in any state. `InjectionEvent` in `console/model/fault.py` lists the allowed transitions.
 """

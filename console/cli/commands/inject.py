@@ -256,7 +256,9 @@ def _build_refusal_failure(refusal: Refusal) -> CommandError:
 
 
 def _choose_refusal_code(refusal: Refusal) -> ExitCode:
-    """Return USAGE for an invalid request, or REFUSED if a safety rule forbids it."""
+    """Return ROLLBACK if the fault may be active, USAGE for an invalid request, and otherwise REFUSED."""
+    if refusal.code is RefusalCode.MAY_BE_ACTIVE:
+        return ExitCode.ROLLBACK
     return ExitCode.USAGE if refusal.code in _USAGE_REFUSALS else ExitCode.REFUSED
 
 

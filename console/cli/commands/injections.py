@@ -20,6 +20,7 @@ from console.cli.common import (
 )
 from console.cli.options.option_groups import Callback, ClusterArgs
 from console.cli.output.standard_streams import set_exit_code
+from console.cli.output.unattended import warn_about_unattended
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert
 from console.model.labs.lab_check import NOTHING_OWN, ForeignFault, LabCheck
@@ -72,13 +73,14 @@ def _lab_options(command: Callback) -> Callback:
 @click.command()
 @click.argument("injection", required=False)
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
-@click.option("--forget", is_flag=True, help="Stop reporting an overdue INJECTION that you have reverted manually.")
+@click.option("--forget", is_flag=True, help="Stop retrying and reporting an INJECTION that you revert manually.")
 @_lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Revert one INJECTION, or all your faults from any console. Reverting all faults disarms each affected lab.
 
-    A fault on a host or zone is reverted as a whole. Name any of its injections, or host:NAME or zone:NAME.
+    If a revert cannot finish, the watchdog retries it. A fault on a host or zone is reverted as a whole. Name any of
+    its injections, or host:NAME or zone:NAME.
 
     Other users' faults are then listed with the command that reverts them (exit 4). The cluster options select only
     where to look for those. A cluster that cannot be checked gives exit 5.
@@ -86,11 +88,15 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
     if forget and injection is None:
         raise CommandError("--forget requires an injection ID", ExitCode.USAGE)
     with pause_garbage_collection():
-        from console.session.crash_recovery.offline_revert import find_injection, revert_labs
+        from console.session.crash_recovery.offline_revert import find_injection, forget_injection, revert_labs
     report = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
     set_exit_code(_choose_exit_code(report, LabCheck()))
     if not as_json:
         _print_results(report)
+    if injection is not None and forget and (forgotten := _run_with_journal(forget_injection(injection))):
+        _check_labs(report, injection, forget, cluster_args)  # deletes its marker, if the lab is reachable
+        _print_forgotten(report, forgotten, as_json)
+        return set_exit_code(ExitCode.OK)
 
     ended = None
     is_unknown = injection is not None and not (report.results or report.failed or report.unreachable)
@@ -118,7 +124,7 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
     elif is_missing:
         message = f"no active injection {injection!r}; see `chaos-console injections --all`"
         raise CommandError("; ".join((message, *check.errors)), set_exit_code(ExitCode.USAGE))
-    return code
+    return set_exit_code(ExitCode.ROLLBACK) if warn_about_unattended() and not code else code
 
 
 def _check_labs(report: RevertReport, injection: str | None, forget: bool, cluster_args: ClusterArgs) -> LabCheck:
@@ -148,6 +154,14 @@ def _find_foreign_faults(
         only_lists=only_lists,
     )
     return _run_with_journal(work)
+
+
+def _print_forgotten(report: RevertReport, forgotten: list[Injection], as_json: bool) -> None:
+    if as_json:
+        emit_json([*map(_revert_to_data, report.results)])
+    for each in forgotten:
+        message = f"{each.id}: {each.kind} on {each.component} is forgotten, and may still be active"
+        click.echo(clean_line(f"{message}; nothing will revert it", 600), err=as_json)
 
 
 def _print_check(report: RevertReport, check: LabCheck, *, is_kill_switch: bool) -> None:
@@ -228,7 +242,8 @@ def _revert_to_data(result: Revert) -> dict[str, Any]:
 def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """List all users' active injections in all known labs.
 
-    The cluster options select only where to look for other users' faults.
+    The cluster options select only where to look for other users' faults. Exit 4 if one of yours is overdue and has
+    no watchdog.
     """
     from console.session.crash_recovery.offline_revert import RevertReport, list_injections, read_damage_warnings
 
@@ -248,6 +263,8 @@ def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> in
         click.echo("no active faults in this data directory" if warnings else "no active faults")
     for warning in warnings:
         click.echo(f"chaos-console: {clean_line(warning, 600)}", err=True)
+    if warn_about_unattended():
+        return ExitCode.ROLLBACK
     return ExitCode.CHECK_FAILED if damages else ExitCode.OK
 
 
@@ -268,4 +285,4 @@ def arm(reason: str, project: str | None) -> int:
     if isinstance(messages, Refusal):
         raise CommandError(messages.reason, ExitCode.USAGE)
     click.echo("\n".join(messages) if messages else "no lab is disarmed")
-    return ExitCode.OK
+    return ExitCode.ROLLBACK if warn_about_unattended() else ExitCode.OK

@@ -21,6 +21,7 @@ from console.cli.observation import (
     wait_until_observed,
 )
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.unattended import warn_about_unattended
 from console.cli.output.wrapped_text import wrap_text
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
@@ -104,6 +105,7 @@ def status(
     if retry_login:
         options = replace(options, should_retry_login=True)
         run_async(_audit_login_retry(options))
+    has_overdue_fault = not options.sim and warn_about_unattended()  # first, because the session takes it over
     view, complete = run_async(_observe_cluster(options, least_s, seconds, workload))
     check_answered(view)
     if as_json:
@@ -112,7 +114,7 @@ def status(
         _print_status(view)
     if is_cluster_unreachable(view.cluster):
         return ExitCode.UNREACHABLE
-    return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
+    return ExitCode.OK if complete and view.level is Level.GREEN and not has_overdue_fault else ExitCode.CHECK_FAILED
 
 
 async def _audit_login_retry(options: Options) -> None:

@@ -7,7 +7,6 @@ import logging
 import shlex
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from http import HTTPStatus
 
 from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.lab import Lab
@@ -36,12 +35,11 @@ from .marker_evidence import (
     may_be_starting,
     select_limits,
 )
-from .markers import KEY_PREFIX, Marker, read_markers, release_markers, request_markers, write_marker
+from .markers import KEY_PREFIX, Marker, lacks_marker_api, read_markers, release_markers, request_markers, write_marker
 
 CHECK_TIMEOUT_S = 20.0
 MAX_MARKING_S = 60.0  # from planning until the platform call, which includes starting the watchdog
 LOG = logging.getLogger(__name__)
-_NO_API_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
 
 
 # -- injecting ------------------------------------------------------------------------------------------------------
@@ -100,11 +98,6 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault, *, is_read_only:
         return []
     claims = await select_claims(lab, journal, markers)
     return [claim for claim in claims if is_read_only or not await has_timer_ended(lab, claim)]
-
-
-def lacks_marker_api(error: PlatformError) -> bool:
-    """Return whether PD serves etcd's API to nobody. After any other failure, other users may have markers."""
-    return error.status in _NO_API_STATUSES
 
 
 def describe_conflict(lab: Lab, claims: Iterable[Marker], resources: frozenset[str]) -> str:

@@ -26,7 +26,7 @@ LIMIT_KINDS = (FaultType.CPU, FaultType.MEMORY)
 
 
 def may_be_starting(lab: Lab, marker: Marker) -> bool:
-    """Return whether the platform call may still be on its way, which can outlast a short fault's expiry."""
+    """Return whether a fault is too recent for its target's state to be evidence, which can outlast its expiry."""
     return lab.read_wall() < (marker.starts_by or marker.began + MAX_PENDING_CALL_S)
 
 
@@ -44,7 +44,7 @@ async def may_be_active(lab: Lab, marker: Marker) -> bool:
     target = find_target(marker, instances)
     if lab.lists_stopped_instances and marker.lab == lab.id and (target is None or target.id != marker.instance):
         return False  # The container was removed.
-    if target is None or not is_up(target):
+    if target is None or not is_up(target) or not marker.is_answered:  # A cut link can hold the call for any time.
         return True
     if kind.spec.momentary:
         return not _is_past_timer(lab, marker)
@@ -64,7 +64,7 @@ async def has_timer_ended(lab: Lab, marker: Marker) -> bool:
     kind = platform.kinds.get(marker.kind)
     if kind is None or not kind.ends_by_itself or marker.resources & CLUSTER_SETTINGS:
         return False
-    if not _is_past_timer(lab, marker):
+    if not marker.is_answered or not _is_past_timer(lab, marker):
         return False
     try:
         async with asyncio.timeout(TRACES_TIMEOUT_S * lab.timeout_factor):

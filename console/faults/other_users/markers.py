@@ -10,6 +10,7 @@ import asyncio
 import base64
 import logging
 from collections.abc import Collection, Mapping
+from http import HTTPStatus
 from typing import Annotated, Any
 
 import msgspec
@@ -27,6 +28,7 @@ MAX_MARKERS = 1000
 MAX_MARKER_BYTES = 8192
 REMOVE_TIMEOUT_S = 5.0
 LOG = logging.getLogger(__name__)
+_NO_API_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
 
 _UnixSeconds = Annotated[int, msgspec.Meta(ge=0, le=2**35)]
 
@@ -48,15 +50,29 @@ class Marker(msgspec.Struct, frozen=True):
     revision: int = 0  # set when read; etcd's order of creation decides a race
     # Version 0.10.0 neither writes nor reads the following fields.
     params: dict[str, float] | None = None
-    starts_by: _UnixSeconds = 0  # A platform call that was not answered can take effect until then.
+    starts_by: _UnixSeconds = 0  # Until then, a healthy target does not show that the fault has ended.
     role: str = ""  # of the target
     is_secret: bool = False  # A game master injected it, so its type and target must not be shown.
+    # Neither does version 0.11.0.
+    is_answered: bool = False  # The platform has answered the owner's call, so it cannot arrive later.
 
 
 async def write_marker(lab: Lab, marker: Marker) -> None:
     """Raises PlatformError."""
-    value = msgspec.json.encode(marker).decode()
-    await _request_etcd(lab.pd, "put", {"key": _encode(KEY_PREFIX + marker.id), "value": _encode(value)})
+    await _request_etcd(lab.pd, "put", _build_put(marker))
+
+
+async def mark_answered(lab: Lab, injection_id: str) -> None:
+    """Set `is_answered` in a marker, if it exists. Raises PlatformError."""
+    markers, _ = await read_markers(lab)
+    for marker in markers:
+        if marker.id == injection_id and not marker.is_answered:
+            # With `ignore_lease`, etcd rejects a missing key, so a delayed request cannot restore a deleted marker.
+            await _request_etcd(lab.pd, "put", {**_build_put(replace(marker, is_answered=True)), "ignore_lease": True})
+
+
+def _build_put(marker: Marker) -> dict[str, str]:
+    return {"key": _encode(KEY_PREFIX + marker.id), "value": _encode(msgspec.json.encode(marker).decode())}
 
 
 async def read_markers(lab: Lab) -> tuple[list[Marker], int]:
@@ -84,10 +100,10 @@ async def delete_marker(lab: Lab, injection_id: str) -> None:
     await _request_etcd(lab.pd, "deleterange", {"key": _encode(KEY_PREFIX + injection_id)})
 
 
-async def release_markers(lab: Lab, injection_ids: Collection[str]) -> None:
-    """Delete the markers of ended injections. After a failure, the owner's next injection or kill switch does it."""
+async def release_markers(lab: Lab, injection_ids: Collection[str]) -> bool:
+    """Delete the markers of ended injections. Returns False if one may be left."""
     if not injection_ids:
-        return
+        return True
     try:
         async with asyncio.timeout(REMOVE_TIMEOUT_S * lab.timeout_factor):
             markers, _ = await read_markers(lab)  # Read first, so that a replaced cluster receives no write.
@@ -96,6 +112,13 @@ async def release_markers(lab: Lab, injection_ids: Collection[str]) -> None:
                     await delete_marker(lab, marker.id)
     except (PlatformError, TimeoutError) as error:
         LOG.warning("failed to delete the fault marker of %s: %s", ", ".join(injection_ids), str(error) or "timed out")
+        return isinstance(error, PlatformError) and lacks_marker_api(error)
+    return True
+
+
+def lacks_marker_api(error: PlatformError) -> bool:
+    """Return whether PD serves etcd's API to nobody. After any other failure, other users may have markers."""
+    return error.status in _NO_API_STATUSES
 
 
 async def _request_etcd(pd: PdClient, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -1,7 +1,7 @@
-"""The revert procedure, shared by the kill switch, expiry, exit, crash recovery, the watchdog and `revert`.
+"""One attempt to revert an injection. `loop.py` repeats it until it succeeds.
 
-Injections are reverted in parallel and independently, so one failure does not stop the others. Reverts are idempotent,
-and every result is verified against the actual system state. See `InjectionEvent` for the resulting states.
+Reverts are idempotent, and every result is verified against the actual system state. See `InjectionEvent` for the
+resulting states.
 
 A *revert* has two steps: *undo* the fault, then verify that the target has recovered. As a noun, `undo` is the revert
 plan from the journal. An inject call that the platform never answered is *pending*. It may take effect later, possibly
@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from typing import Any
 
 from msgspec import Struct
@@ -30,6 +30,7 @@ from console.faults.cross_platform.log_limit import (
 )
 from console.faults.kind import (
     Check,
+    ExitedAtStartError,
     FaultKind,
     NotConfirmedError,
     RevertUnderWayError,
@@ -43,28 +44,26 @@ from console.faults.pd.admin import build_identity, expect_cluster
 from console.faults.pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from console.faults.pd.slow_store_eviction import describe_eviction, release_store
 from console.faults.scratch.record import lock_lab
-from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
+from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import ConcurrentUpdateError, Journal
+from console.storage.journal import ConcurrentUpdateError, InjectionChanges, Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.util.revert_priority import prioritize_revert
 from console.util.structs import replace
+
+from .next_step import PERIOD_S
 
 MAX_ATTEMPTS = 3  # for a revert that fails with a non-retryable error
 MAX_PAUSE_S = 2.0
 UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, including all retries
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat can take 10s, and PD's state update slightly longer
 STABLE_S = 2.0  # how long a target must stay healthy; a target that starts and crashes again is PARTIAL
-END_PERIOD_S = 3.0  # interval between checks that a fault is still active
-END_TIMEOUT_S = 3.0  # timeout for each of those checks
 NOT_BEGUN_REASON = "it never started, so nothing was changed"
 REVERTED_ELSEWHERE = "another process reverted it"
-# Stored format: the prefix of the journal note for a revert that is still in progress in the cluster. The watchdog
-# reads it, including from journals of earlier releases.
-UNDER_WAY = "under way"
 Progress = Callable[[Revert], None]
+UndoneListener = Callable[[Injection], None]  # called after the undo, and before its verification
 _OUTCOME_BY_EVENT = {  # outcomes of the events that leave a revert incomplete
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
     InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
@@ -83,31 +82,36 @@ class RevertPace(Struct, frozen=True):
     snapshot_s: float = SNAPSHOT_WAIT_S  # how long to wait for a returning store to receive snapshots
 
 
-async def revert_many(
-    lab: Lab,
-    journal: Journal,
-    injections: Sequence[Injection],
-    reason: str,
-    *,
-    progress: Progress | None = None,
-    on_undone: Callable[[Injection], None] | None = None,
-    pace: RevertPace | None = None,
-) -> tuple[Revert, ...]:
-    """Revert the given injections in parallel.
+class _Unanswered(Check, frozen=True):
+    """A check that got no response, and therefore says nothing about the target."""
 
-    Args:
-        reason: The reason for the revert, recorded in the journal.
-        progress: Called with each result.
-        on_undone: Called after a fault is reverted and before the revert is verified.
-    """
 
-    async def revert_and_report(injection: Injection) -> Revert:
-        result = await revert_one(lab, journal, injection, reason, on_undone=on_undone, pace=pace)
-        if progress is not None:
-            progress(result)
-        return result
+async def request_revert(journal: Journal, injection: Injection, reason: str) -> Injection:
+    """Record that an injection must be reverted, without contacting its lab, and return it. Raises StorageError."""
+    if injection.state is InjectionState.INTENT:
+        try:
+            return await withdraw(journal, injection, NOT_BEGUN_REASON)
+        except ConcurrentUpdateError:  # Its console has just started applying it.
+            injection = await journal.get(injection.id) or injection
+    if injection.state is InjectionState.REVERTING or injection.state.undone:
+        return injection
+    try:
+        return await journal.transition(injection, InjectionEvent.REVERT_BEGAN, reason, **_extend_pending(injection))
+    except ConcurrentUpdateError:  # Another process has ended it.
+        return injection
 
-    return tuple(await asyncio.gather(*(revert_and_report(i) for i in injections)))
+
+async def withdraw(journal: Journal, injection: Injection, note: str) -> Injection:
+    """End an injection that never started. The write of its marker may still be on its way. Raises StorageError."""
+    until = read_boot_clock() + MAX_PENDING_CALL_S
+    return await journal.transition(injection, InjectionEvent.WITHDRAWN, note, pending_until_boot=until)
+
+
+def _extend_pending(injection: Injection) -> InjectionChanges:
+    """Restart the wait for an unanswered call. A cut link may have held it so far, and TCP delivers it afterward."""
+    if not injection.pending_until_boot or injection.boot != read_boot_id():
+        return {}
+    return {"pending_until_boot": max(injection.pending_until_boot, read_boot_clock() + MAX_PENDING_CALL_S)}
 
 
 async def revert_one(
@@ -116,23 +120,24 @@ async def revert_one(
     injection: Injection,
     reason: str = "",
     *,
-    on_undone: Callable[[Injection], None] | None = None,
+    on_undone: UndoneListener | None = None,
     pace: RevertPace | None = None,
 ) -> Revert:
     """Revert one injection in any state, including a partially applied one.
 
     Cluster and engine failures are reported in the result and never raised. A repeated revert keeps its original
-    reason.
+    reason. A retry has no `reason`, and leaves a stuck injection stuck until it succeeds.
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
     recorder = _ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
+    recorder.is_retry = not reason
     if journal.untrusted:
         return recorder.build_result(Outcome.FAILED, journal.untrusted)
 
     if injection.state is InjectionState.INTENT:
         try:
-            await journal.transition(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
+            await withdraw(journal, injection, NOT_BEGUN_REASON)
             await release_markers(lab, [injection.id])
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
         except ConcurrentUpdateError:  # the owning console has just started applying it, so revert it after all
@@ -167,20 +172,12 @@ async def _choose_reason(journal: Journal, injection: Injection, requested_reaso
     return requested_reason
 
 
-async def recheck_watched(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
-    """Check or close a WATCHED injection, and return whether its fault is still inactive.
-
-    While the inject call is pending, this only reads state. After that, it reverts the injection once more, which
-    closes it.
-    """
+async def is_healthy(lab: Lab, injection: Injection, pace: RevertPace) -> bool:
+    """Return whether a reverted fault's target passes its checks or is gone. This only reads."""
     kind = find_kind(lab, injection)
+    if kind is None:
+        return False
     lab = lab.at_host(injection.host)
-    if kind is None or journal.untrusted or get_pending_seconds(injection) <= 0:
-        return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
-    return await _is_inactive(lab, kind, injection, pace or RevertPace())
-
-
-async def _is_inactive(lab: Lab, kind: FaultKind[Any, Any], injection: Injection, pace: RevertPace) -> bool:
     try:
         checks = await _read_checks(lab, kind.verify(lab, read_undo(injection)), pace)
     except TargetGoneError:
@@ -194,7 +191,7 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
     if kind is None or injection.state is not InjectionState.VERIFIED:
         return ""
     try:
-        async with asyncio.timeout(END_TIMEOUT_S):
+        async with asyncio.timeout(PERIOD_S):
             reason = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
     except TargetGoneError as gone:
         reason = str(gone)
@@ -203,16 +200,9 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
     return reason
 
 
-def describe_early_end(cause: str) -> str:
-    """Return the revert reason for a cause from `find_early_end`."""
-    return f"{ENDED_EARLY}: {cause}"
-
-
 def get_pending_seconds(injection: Injection) -> float:
     """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
-    if injection.boot != read_boot_id():
-        return 0.0
-    return max(0.0, injection.pending_until_boot - read_boot_clock())
+    return injection.get_pending_seconds(read_boot_id(), read_boot_clock())
 
 
 def _describe_risk(remaining_s: float) -> str:
@@ -237,17 +227,35 @@ class _ResultRecorder:
         self._reason = reason
         self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
         self._began = read_loop_time()
-        self._was_call_pending = get_pending_seconds(injection) > 0
+        self.is_retry = False
+        if not injection.state.live:  # Only its marker was pending.
+            self.injection = replace(injection, pending_until_boot=0.0)
+        elif injection.state is InjectionState.APPLYING:  # Nobody has checked the link since the call.
+            self.extend_pending_call()
+        self._was_call_pending = get_pending_seconds(self.injection) > 0
 
     async def reload_injection(self) -> Injection:
         """Read the injection from the journal again, and return it. Raises StorageError."""
         self.injection = await self._journal.get(self.injection.id) or self.injection
         return self.injection
 
+    async def raise_if_ended(self) -> None:
+        """Raise ConcurrentUpdateError if another process has ended the injection. Its target may have a new fault."""
+        try:
+            stored = await self._journal.get(self.injection.id)
+        except StorageError:
+            return
+        if stored is not None and self.injection.state.live and not stored.state.live:
+            raise ConcurrentUpdateError(f"injection {stored.id} has ended")
+
     async def record_start(self) -> None:
         """Write the start of the revert to the journal. Raises ConcurrentUpdateError."""
+        if self.is_retry and self.injection.state.stuck:
+            return
+        # An empty note keeps the stored one, which says why the last attempt failed.
+        note = "" if self.injection.state is InjectionState.REVERTING else self._reason
         try:
-            self.injection = await self._journal.transition(self.injection, InjectionEvent.REVERT_BEGAN, self._reason)
+            self.injection = await self._journal.transition(self.injection, InjectionEvent.REVERT_BEGAN, note)
         except ConcurrentUpdateError:
             raise
         except StorageError:
@@ -267,7 +275,7 @@ class _ResultRecorder:
         outcome = _OUTCOME_BY_EVENT.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self._remains)))
         if event is InjectionEvent.REVERT_POSTPONED:
-            self._extend_pending_call()
+            self.extend_pending_call()
         remaining_s = get_pending_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
         journal_event = event
@@ -282,29 +290,24 @@ class _ResultRecorder:
                 outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
 
         journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
+        is_repeated_failure = journal_event is InjectionEvent.REVERT_FAILED and journal_note == self.injection.note
+        if self.is_retry and self.injection.state.stuck and (is_repeated_failure or not is_final):
+            return self.build_result(outcome, detail, verified_checks)
+        pending_until = self.injection.pending_until_boot
+        if not journal_event.after.live:  # The marker goes first, so that a crash cannot leave it behind.
+            pending_until = 0.0 if await release_markers(self.lab, [self.injection.id]) else read_boot_clock()
         try:
             await self._journal.end(
-                self.injection,
-                journal_event,
-                journal_note,
-                verified=verified_checks,
-                pending_until_boot=self.injection.pending_until_boot,
+                self.injection, journal_event, journal_note, verified=verified_checks, pending_until_boot=pending_until
             )
         except ConcurrentUpdateError:
             raise
         except StorageError as error:
             detail += f" (the journal could not be written: {error})"
-        result = self.build_result(outcome, detail, verified_checks)
-        if not journal_event.after.live:
-            await release_markers(self.lab, [self.injection.id])
-        return result
+        return self.build_result(outcome, detail, verified_checks)
 
-    def _extend_pending_call(self) -> None:
-        """Keep an unanswered call pending while the platform is unreachable. TCP may deliver it with the link."""
-        injection = self.injection
-        if injection.pending_until_boot and injection.boot == read_boot_id():
-            until = max(injection.pending_until_boot, read_boot_clock() + MAX_PENDING_CALL_S)
-            self.injection = replace(injection, pending_until_boot=until)
+    def extend_pending_call(self) -> None:
+        self.injection = replace(self.injection, **_extend_pending(self.injection))
 
     def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         injection = self.injection
@@ -324,7 +327,7 @@ class _ResultRecorder:
 async def _undo_and_verify(
     recorder: _ResultRecorder,
     kind: FaultKind[Any, Any],
-    on_undone: Callable[[Injection], None] | None,
+    on_undone: UndoneListener | None,
     pace: RevertPace,
 ) -> Revert:
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
@@ -340,17 +343,17 @@ async def _undo_and_verify(
     lab = recorder.lab
     undo = read_undo(injection)
     try:
-        # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
-        lab_lock = nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True)
-        async with lab_lock:
-            error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
+        error = await _try_undo(recorder, kind, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if error is not None:
             return await _record_failure(recorder, kind, error)
 
         if on_undone is not None:
             on_undone(injection)
         await _raise_if_cluster_replaced(lab)  # verifying against a different cluster would be meaningless
-        checks = await _verify_until_stable(lab, kind, undo, pace)
+        checks = await _verify_until_stable(recorder, kind, pace)
+        if unanswered := [check.message for check in checks if isinstance(check, _Unanswered)]:
+            detail = f"undone, but not verified: {unanswered[0]}; retrying until {lab.controller} responds"
+            return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, detail), outcome=Outcome.PARTIAL)
         if not is_repeat:  # a later eviction was not caused by this fault
             checks = [*checks, *await release_store(lab, undo)]
         if not all(check.ok for check in checks):
@@ -376,13 +379,15 @@ async def _raise_if_cluster_replaced(lab: Lab) -> None:
 async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], error: PlatformError) -> Revert:
     """Record a revert whose last attempt ended with this error. Raises ConcurrentUpdateError."""
     if isinstance(error, RevertUnderWayError):
-        detail = f"{UNDER_WAY}: {error}; a running console or the watchdog will finish it"
+        detail = f"under way: {error}; a running console or the watchdog will finish it"
         result = await recorder.record(InjectionEvent.REVERT_POSTPONED, detail)
         return replace(result, outcome=Outcome.PARTIAL)
     if error.retryable:
         expiry = "expires automatically" if kind.ends_by_itself else "does not expire automatically"
         detail = f"{error}; retrying until {recorder.lab.controller} responds; this fault {expiry}"
         return await recorder.record(InjectionEvent.REVERT_POSTPONED, detail)
+    if isinstance(error, ExitedAtStartError):
+        return await recorder.record(InjectionEvent.NOT_RECOVERED, str(error))
     if isinstance(error, NotConfirmedError):
         return await recorder.record(InjectionEvent.NOT_CONFIRMED, str(error))
     return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))
@@ -419,13 +424,16 @@ async def close_removed(
     return closed
 
 
-async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
+async def _try_undo(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> PlatformError | None:
     """Undo the fault with retries. Returns None on success, or else the last error.
 
     Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,
     which is `undo_s` after the start, plus `verify_s` if the cluster reports that the revert is in progress. On a slow
-    platform, an attempt that has started can run past the deadline. Raises TargetGoneError or ClusterReplacedError.
+    platform, an attempt that has started can run past the deadline. Raises TargetGoneError, ClusterReplacedError or
+    ConcurrentUpdateError.
     """
+    lab = recorder.lab
+    undo = read_undo(recorder.injection)
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
     deadline = began + pace.undo_s
@@ -436,8 +444,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
         if remaining_s <= 0:
             break
         try:
-            async with asyncio.timeout(remaining_s * lab.timeout_factor):
-                await _undo_once(lab, kind, undo)
+            await _undo_once(lab, kind, undo, remaining_s)
             return None
         except ClusterReplacedError:  # a PlatformError that must not be retried
             raise
@@ -453,26 +460,35 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             host = f" ({undo['host']})" if len(lab.hosts) > 1 and undo.get("host") else ""
             message = f"the revert timed out after {read_loop_time() - began:.0f}s waiting for {lab.controller}{host}"
             last_error = PlatformError(message + lab.timeout_hint, retryable=True)
+        if last_error.retryable:
+            recorder.extend_pending_call()
         await asyncio.sleep(max(0.0, min(pause_s, deadline - read_loop_time())))
+        await recorder.raise_if_ended()
         pause_s = min(2 * pause_s, MAX_PAUSE_S)
     return last_error
 
 
-async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo) -> None:
+async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, timeout_s: float) -> None:
     """Undo the fault, and restore the cluster settings that were changed for it."""
-    try:
-        await kind.revert(lab, undo)
-    finally:  # even if the target is gone
-        await restore_down_time(lab, undo)
-        await restore_log_limit(lab, undo)
+    # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
+    lab_lock = nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True)
+    async with lab_lock, asyncio.timeout(timeout_s * lab.timeout_factor):
+        try:
+            await kind.revert(lab, undo)
+        finally:  # even if the target is gone
+            await restore_down_time(lab, undo)
+            await restore_log_limit(lab, undo)
 
 
-async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
+async def _verify_until_stable(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> list[Check]:
     """Poll until all checks have passed for `stable_s` or one fails after the deadline. Return the last checks.
 
     A target that is healthy at the deadline must still complete `stable_s`, because it may be in a crash loop.
     """
-    deadline = read_loop_time() + pace.verify_s
+    lab = recorder.lab
+    undo = read_undo(recorder.injection)
+    undone_at = read_loop_time()
+    deadline = undone_at + pace.verify_s
     healthy_since: float | None = None
     while True:
         checks = await _read_checks(lab, kind.verify(lab, undo), pace)
@@ -489,6 +505,13 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, 
             has_final_failure = any(not check.ok and check.final for check in checks)
             if now >= deadline or has_final_failure:
                 return checks
+            if any(isinstance(check, _Unanswered) for check in checks):
+                recorder.extend_pending_call()
+            await recorder.raise_if_ended()
+            if get_pending_seconds(recorder.injection) and now - undone_at >= PERIOD_S:  # The call may have arrived.
+                with suppress(PlatformError, TimeoutError):
+                    await _undo_once(lab, kind, undo, pace.undo_s)
+                undone_at = read_loop_time()
         await asyncio.sleep(pace.poll_s)
 
 
@@ -498,9 +521,10 @@ async def _read_checks(lab: Lab, reading: Awaitable[list[Check]], pace: RevertPa
         async with asyncio.timeout(timeout_s):
             return await reading
     except PlatformError as error:
-        return [Check(ok=False, message=str(error), final=False)]
+        return [(_Unanswered if error.retryable else Check)(ok=False, message=str(error), final=False)]
     except TimeoutError:
-        return [Check(ok=False, message=f"verification timed out after {timeout_s:g}s{lab.timeout_hint}", final=False)]
+        message = f"verification timed out after {timeout_s:g}s{lab.timeout_hint}"
+        return [_Unanswered(ok=False, message=message, final=False)]
 
 
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:

@@ -253,7 +253,7 @@ def _check_stuck_injections(situation: GuardInput) -> str | None:
         if injection.state.stuck:
             return (
                 f"injection {injection.id} ({injection.kind} on {injection.component}) could not be "
-                "reverted; resolve that first"
+                f"reverted; repair its target, or run `chaos-console revert {injection.id}` to try again"
             )
     return None
 

@@ -34,6 +34,7 @@ class RefusalCode(StrEnum):
     CANNOT_CHECK = "CANNOT_CHECK"
     NOT_HERE = "NOT_HERE"
     NOT_APPLIED = "NOT_APPLIED"
+    MAY_BE_ACTIVE = "MAY_BE_ACTIVE"  # The injection failed, and its revert is not final.
     NO_REASON = "NO_REASON"
 
     # Preconditions of a run.
@@ -44,3 +45,8 @@ class RefusalCode(StrEnum):
     NO_CHECK = "NO_CHECK"
     NO_LOAD = "NO_LOAD"
     APP_NOT_READY = "APP_NOT_READY"
+
+    @property
+    def was_attempted(self) -> bool:
+        """Whether the platform may have been called, so that the fault may have taken effect."""
+        return self in (RefusalCode.NOT_APPLIED, RefusalCode.MAY_BE_ACTIVE)

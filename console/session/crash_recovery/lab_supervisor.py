@@ -1,19 +1,19 @@
-"""Renews the lab lease, starts due reverts, and cleans up after crashed consoles."""
+"""Renews the lab lease, hosts the revert loop, and cleans up after crashed consoles."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
 import time
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import Any, Protocol
 
 from console.faults.actor import Actor
 from console.faults.other_users.markers import release_markers
 from console.faults.platform import Sweep, describe_sweep, get_platform, list_swept_injections
-from console.model.fault import DETACHED_OWNER
+from console.faults.revert.next_step import PERIOD_S
 from console.model.platform import PlatformError
-from console.model.session.session_events import Noted, Reverted, SessionEvent
+from console.model.session.session_events import Noted, SessionEvent
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import (
@@ -25,7 +25,6 @@ from console.storage.leases import (
     find_holder,
     release_lease,
 )
-from console.util.formatting import pluralize
 from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 from console.util.virtual_time import is_virtual_time
 
@@ -56,8 +55,8 @@ class SupervisedSession(Protocol):
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
         """Run a background task."""
 
-    def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
-        """Return the reverts that are due now, as coroutines to be started."""
+    def collect_due_reverts(self) -> Sequence[Coroutine[Any, Any, object]]:
+        """Return the reverts for met abort conditions, as coroutines to be started."""
 
 
 def _describe_holder(other: Holder) -> str:
@@ -69,7 +68,7 @@ def _describe_holder(other: Holder) -> str:
 
 
 class LabSupervisor:
-    """Holds the lab lease and triggers due reverts. It uses wall-clock time, even in an accelerated simulation."""
+    """Holds the lab lease and polls the revert loop. It uses wall-clock time, even in an accelerated simulation."""
 
     def __init__(self, actor: Actor, db: Database) -> None:
         self._actor = actor
@@ -120,17 +119,9 @@ class LabSupervisor:
             text = f"{damage}; injection is disabled: check the cluster, then re-arm"
             session.emit(Noted(session.now(), "console", text, "bad"))
         await self._actor.refresh()
-        leftovers = [i for i in self._actor.live if i.owner not in (self._actor.policy.owner, DETACHED_OWNER)]
-        if not leftovers or not self._has_lease:
-            return
-        text = f"reverting {pluralize(len(leftovers), 'injection')} from an earlier session"
-        session.emit(Noted(session.now(), "console", text, "warn"))
-        for result in await self._actor.revert_injections([i.id for i in leftovers], "its console exited"):
-            session.emit(Reverted(session.now(), result))
-        try:
-            await self._actor.ensure_leftovers_watched()
-        except (OSError, StorageError) as error:
-            self._warn_once(session, f"no watchdog for the remaining injections: {error}")
+        if self._has_lease:
+            await self._actor.revert_loop.poll(trusts_leases=not self.journal_error)
+            await self._actor.revert_loop.wait()
 
     async def sweep_leftovers(self, session: SupervisedSession) -> None:
         """Remove fault resources, such as helper containers, that the console tagged but the journal does not list."""
@@ -193,8 +184,15 @@ class LabSupervisor:
                 await self._update_run_lease(session)
             except (StorageError, PlatformError) as error:
                 self._warn_once(session, str(error))
+            await self._actor.revert_loop.poll(trusts_leases=not self.journal_error)
             for work in session.collect_due_reverts():
                 session.start_task(f"revert {next(numbers)}", work)
+
+    async def keep_watchdog_running(self) -> None:
+        """Replace a dead or suspended watchdog until canceled."""
+        while True:
+            await asyncio.sleep(calculate_beat_delay(PERIOD_S))
+            await self._actor.replace_watchdog()
 
     async def _update_run_lease(self, session: SupervisedSession) -> None:
         """Mark a run in progress, so that `chaos-console revert` disarms the lab even while no fault is active."""

@@ -13,9 +13,11 @@ from dataclasses import dataclass, field
 from console.faults.lab import Lab
 from console.faults.other_users.markers import release_markers
 from console.faults.platform import describe_sweep, find_platform, get_platform, list_swept_injections
+from console.faults.registry import Registry
 from console.faults.revert import revert_procedure
+from console.faults.revert.loop import RevertLoop
 from console.faults.watchdog import ensure_watchdog_running
-from console.model.fault import Injection, InjectionState, Refusal, Revert, select_fault
+from console.model.fault import Injection, InjectionEvent, InjectionState, Refusal, Revert, select_fault
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import MEMBERS_MARK, PlatformError
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
@@ -44,6 +46,7 @@ from console.util.safe_output import clean_line
 from console.workloads.consistency.config import remove_abandoned_keys
 
 ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
+_REQUESTED_STATES = (InjectionState.REVERTING, InjectionState.WATCHED)
 
 
 @dataclass
@@ -92,13 +95,15 @@ async def revert_labs(
             return reverts
         if db.unwritable:
             reverts.write_errors.append(f"failed to write the journal: {db.unwritable}; reverts are not recorded")
-        for lab in await _list_labs_to_revert(db):
-            if not _is_of(lab.project, project):
-                continue
+
+        async def revert_lab(lab: KnownLab) -> None:
             try:
                 await _revert_lab(db, lab, injection, reason, disarm=disarm and injection is None, reverts=reverts)
             except StorageError as error:
                 reverts.failed.append(f"{lab.project}: {error}")
+
+        labs = [lab for lab in await _list_labs_to_revert(db) if _is_of(lab.project, project)]
+        await asyncio.gather(*map(revert_lab, labs))  # An unreachable lab must not delay the others.
         if injection is None:
             await _sweep_labs(db, project, reverts)
         reverts.damages += await list_damage_warnings(db)
@@ -152,7 +157,7 @@ async def _list_labs_to_revert(db: Database) -> list[KnownLab]:
         await close_ended_simulations(db)
     faulted = [lab for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)]
     running = [lab for lab in await list_labs(db) if lab not in faulted and await has_run_in_progress(db, lab.id)]
-    return [*running, *faulted]  # Disarming is quick, so a slow revert must not delay it.
+    return [*running, *faulted]
 
 
 async def _revert_lab(
@@ -173,17 +178,28 @@ async def _revert_lab(
             reverts.write_errors.append(f"{known_lab.project}: failed to disarm: {error}")
     if not due:
         return
+    registry = Registry(journal)
+    for each in due:  # Journal the request first, so that it outlasts this command and an unreachable lab.
+        registry.put(each)
+        with contextlib.suppress(StorageError):
+            registry.put(await revert_procedure.request_revert(journal, each, reason))
+    failure = ""
     try:
         async with open_known_lab(db, known_lab, load_revert_settings(reverts)) as lab:
-            results = await revert_procedure.revert_many(lab, journal, due, reason)
+            loop = RevertLoop(lab, db, registry, trail, owner="")
+            async with contextlib.aclosing(loop):
+                results = await loop.revert([each.id for each in due], reason)
             reverts.results += results
-            for r in results:
-                row = {"lab": known_lab.id, "id": r.injection, "reason": r.reason}
-                await trail.append("revert", {**row, "outcome": r.outcome, "detail": r.detail})
-            await _ensure_leftovers_watched(db, known_lab, journal, reverts)
     except (PlatformError, TlsError) as error:
-        reverts.unreachable.append(f"{known_lab.project}: {error}")
+        failure = f"{known_lab.project}: {error}"
         reverts.unreachable_labs.add(known_lab.id)
+        await trail.append("revert-requested", {"lab": known_lab.id, "ids": [i.id for i in due], "reason": reason})
+    finally:
+        is_handed_over = await _hand_over(db, known_lab, journal, reverts)
+    if failure:
+        is_requested = is_handed_over and all(each.state in _REQUESTED_STATES for each in registry.live)
+        sequel = "the watchdog retries until it responds" if is_requested else "rerun `chaos-console revert`"
+        reverts.unreachable.append(f"{failure}; faults may still be active; {sequel}")
 
 
 @contextlib.asynccontextmanager
@@ -269,20 +285,37 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
     return leftovers
 
 
-async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journal, reverts: RevertReport) -> None:
-    """Start a watchdog for faults that may still take effect. If that fails, ask the user to rerun the revert."""
-    leftovers = [i for i in await journal.list_live() if i.state in (InjectionState.WATCHED, InjectionState.REVERTING)]
-    if not leftovers:
-        return
+async def _hand_over(db: Database, lab: KnownLab, journal: Journal, reverts: RevertReport) -> bool:
+    """Start a watchdog for whatever is unfinished. If that fails, ask the user to rerun the revert and return False."""
+    leftovers = await journal.list_unfinished()
+    if not leftovers or lab.id.startswith(EMBEDDED_PREFIX):  # Only its console can reach an embedded lab.
+        return True
     try:
         if db.unwritable:
             raise OSError("the journal is not writable")
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
-        seconds = max(revert_procedure.get_pending_seconds(i) for i in leftovers)
-        names = ", ".join(i.component for i in leftovers)
-        reason = f"faults may still take effect on {names}, and no watchdog can run ({error})"
-        reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")
+        if names := ", ".join(i.component for i in leftovers if i.state.live):
+            seconds = max(map(revert_procedure.get_pending_seconds, leftovers))
+            reason = f"faults may still affect {names}, and nothing retries, because no watchdog can run ({error})"
+            reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")
+        return False
+    return True
+
+
+@correlate_call
+async def forget_injection(injection: str) -> list[Injection]:
+    """End the attempts to revert a fault, and return its live injections. Raises StorageError."""
+    forgotten = []
+    async with open_database(get_state_dir(), repair=True) as db:
+        for lab in [] if db.untrusted else await list_labs_with_live(db):
+            journal = Journal(db, lab.id)
+            for each in select_fault(await journal.list_live(), injection):
+                note = f"forgotten by {describe_operator()}; its revert was not verified"
+                forgotten.append(await journal.transition(each, InjectionEvent.FORGOTTEN, note, pending_until_boot=0.0))
+                row = {"lab": lab.id, "id": each.id, "kind": each.kind, "target": each.component}
+                await AuditTrail(db, describe_operator()).append("forget", row)
+    return forgotten
 
 
 def load_revert_settings(reverts: RevertReport) -> Settings:

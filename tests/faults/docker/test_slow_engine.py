@@ -15,11 +15,13 @@ import pytest_asyncio
 from console.faults import apply, lab_control, watchdog
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
+from console.faults.revert.revert_procedure import request_revert
 from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, client, find_endpoint
 from console.platforms.docker.faults import helper
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from console.storage.leases import CONSOLE_LEASE, acquire_lease
 from console.util.structs import replace
 from tests.faults.environment import LabEnv
 from tests.faults.fixtures import Injector
@@ -98,18 +100,20 @@ async def test_hung_revert_does_not_block_the_watchdog(
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", "60")
     async with open_command(lab_env, proxy.url, tmp_path) as injector:
         killed = await injector.inject_or_fail("kill", "tikv1")
-        await injector.inject_or_fail("pause", "pd1")
+        paused = await injector.inject_or_fail("pause", "pd1")
+        actor = injector.actor
+        await acquire_lease(actor.db, actor.lab.id, CONSOLE_LEASE, killed.owner, seconds=600)
 
-        def is_owner_alive(_: object, injection: Any) -> bool:
-            return injection.id != killed.id and not proxy.holds.is_set()
-
-        monkeypatch.setattr(watchdog.WatchdogState, "_is_owner_alive", is_owner_alive)
         proxy.hold("/start")
-        running = asyncio.create_task(watchdog.run_watchdog(injector.actor.lab, injector.actor.db, idle_s=0.5))
+        await request_revert(actor.journal, killed, "test")
+        running = asyncio.create_task(watchdog.run_watchdog(actor.lab, actor.db, idle_s=0.5))
+        await proxy.holds.wait()
+        await request_revert(actor.journal, paused, "test")
         await lab_env.wait_for_status("pd1", "running")
         assert not (await lab_env.inspect("tikv1"))["State"]["Running"]
         proxy.let_go()
-        assert await running == 2
+        await running
+        assert await actor.journal.list_live() == []
 
 
 @pytest.mark.thorough

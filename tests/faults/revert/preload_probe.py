@@ -52,19 +52,20 @@ def deny_installation(event: str, arguments: tuple) -> None:
         raise FileNotFoundError(arguments[0])
 
 
-async def revert_on_request(lab, db, **_) -> int:
+async def revert_on_request(lab, db, **_) -> None:
     """Replaces the watchdog's loop, whose first step takes the lease that an injection waits for."""
     sys.addaudithook(deny_installation)
-    state = watchdog.WatchdogState(lab, db)
-    pace = watchdog.revert_procedure.RevertPace(stable_s=0.1, poll_s=0.05, snapshot_s=0.1)
+    state = watchdog.Watchdog(lab, db)
+    procedure = watchdog.loop.revert_procedure
+    state.loop.pace = procedure.RevertPace(stable_s=0.1, poll_s=0.05, snapshot_s=0.1)
     while await asyncio.to_thread(sys.stdin.readline):
         await state.renew_lease()
-        await state.read_live()
-        (injection,) = state.live
-        await watchdog.revert_procedure.find_early_end(lab, injection)
-        result = await watchdog.revert_procedure.revert_one(lab, state.journal, injection, "expired", pace=pace)
+        await state.registry.read_journal()
+        (injection,) = state.registry.live
+        await procedure.find_early_end(lab, injection)
+        await watchdog.loop.own_markers.confirm(lab, injection)
+        (result,) = await state.loop.revert([injection.id], "expired")
         print(result.outcome.value, flush=True)
-    return 0
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
 from tests.faults.environment import LabEnv
 from tests.faults.fixtures import Injector, InjectorFactory, Sessions
-from tests.faults.journal_file import map_states
 
 DAY_S = 86400.0
 
@@ -61,14 +60,12 @@ async def test_wall_clock_change_does_not_affect_expiry(
     real_time = time.time
     short = await injector.inject_or_fail("pause", "tikv1", duration_s=2)
     monkeypatch.setattr(time, "time", lambda: real_time() + clock_jump_s)
-    assert injector.actor.list_due() == []
+    assert await injector.run_due_steps() == {short.id: "verified"}
 
-    async def is_due() -> bool:
-        return [injection.id for injection in injector.actor.list_due()] == [short.id]
+    async def is_reverted() -> bool:
+        return await injector.run_due_steps() == {short.id: "reverted"}
 
-    await lab_env.wait_until(is_due, "the expiry", seconds=10)
-    (result,) = await injector.actor.revert_injections([short.id])
-    assert result.outcome is Outcome.COMPLETE
+    await lab_env.wait_until(is_reverted, "the expiry", seconds=10)
 
 
 async def test_damaged_database_is_set_aside_and_reported(lab_env: LabEnv, sessions: Sessions, tmp_path: Path) -> None:
@@ -94,8 +91,5 @@ async def test_reboot_makes_all_injections_due(lab_env: LabEnv, open_injector: I
     await db.execute("UPDATE injections SET boot = 'an earlier one'")
     await db.close()
     after_reboot = await open_injector()
-    await after_reboot.actor.refresh()
-    assert [each.id for each in after_reboot.actor.list_due()] == [injection.id]
-
-    await after_reboot.actor.revert_injections([injection.id])
-    assert map_states(after_reboot.database) == {injection.id: InjectionState.REVERTED.value}
+    assert await after_reboot.run_due_steps() == {injection.id: InjectionState.REVERTED.value}
+    assert await after_reboot.actor.journal.find_revert_reason(injection.id) == "the host rebooted"

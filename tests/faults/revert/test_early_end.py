@@ -38,11 +38,12 @@ async def test_external_docker_command_ends_fault_early(
 
     await lab_env.run_docker(command, lab_env.name("tikv1"))
 
-    async def is_due() -> bool:
-        return bool(injector.actor.list_due())
+    async def has_ended() -> bool:
+        await injector.run_due_steps()
+        return not injector.actor.live
 
-    await lab_env.wait_until(is_due, "the early end")
-    assert injector.actor.get_early_end(injection.id) == reason
+    await lab_env.wait_until(has_ended, "the early end")
+    assert await injector.actor.journal.find_revert_reason(injection.id) == f"ended early: {reason}"
 
 
 @pytest.mark.thorough
@@ -61,7 +62,6 @@ async def test_watchdog_closes_externally_reverted_fault(open_injector: Injector
     # An operator removes the scheduler that the fault added.
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
 
-    revert_count = await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), timeout=60)
+    await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), timeout=60)
 
-    assert revert_count == 1
     assert "ended early: it was reverted externally" in (await actor.journal.get(injection.id)).note

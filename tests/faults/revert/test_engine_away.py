@@ -99,7 +99,7 @@ async def test_watchdog_reverts_before_it_stops(lab_env: LabEnv, relayed: ActorB
     stop = asyncio.Event()
     stop.set()
 
-    assert await run_watchdog(relayed.lab, relayed.db, stop=stop, idle_s=600) == 1
+    await run_watchdog(relayed.lab, relayed.db, stop=stop, idle_s=600)
     assert await lab_env.snapshot_service("tikv1") == before
     assert map_states(relayed.injector.database)[injection.id] == "reverted"
 

@@ -19,7 +19,7 @@ import pytest_asyncio
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.revert import revert_procedure, revert_scheduler
+from console.faults.revert import next_step, revert_procedure
 from console.model.fault import InjectionEvent, InjectionState, Refusal
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.faults import helper, orphans
@@ -103,7 +103,7 @@ async def test_late_engine_call_is_reverted(
     lab_env: LabEnv, proxy: EngineProxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, held_path: str
 ) -> None:
     """The console gave up waiting and reverted the fault; then the call arrives."""
-    monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
+    monkeypatch.setattr(next_step, "PERIOD_S", 0.1)
     before = await lab_env.snapshot_service("tikv1")
     engine = Engine(find_endpoint(proxy.url), deadline_s=1.5)
     lab = await DockerLab.create(engine, lab_env.project)
@@ -115,6 +115,7 @@ async def test_late_engine_call_is_reverted(
     proxy.hold(held_path)
     refused = await injector.inject(kind, "tikv1")
     assert isinstance(refused, Refusal)
+    assert refused.code == "MAY_BE_ACTIVE"
     assert map_states(path).popitem()[1] == "watched", refused
 
     # The call reaches the engine after all.
@@ -123,7 +124,7 @@ async def test_late_engine_call_is_reverted(
 
     async def revert_due() -> bool:
         """Run the due reverts, and return whether tikv1 is restored and still watched for late calls."""
-        await injector.actor.revert_injections([each.id for each in injector.actor.list_due()])
+        await injector.run_due_steps()
         states = [injection.state.value for injection in injector.actor.injections]
         return states == ["watched"] and await lab_env.snapshot_service("tikv1") == before
 
@@ -174,7 +175,7 @@ async def test_terminated_watchdog_removes_its_helper(lab_env: LabEnv, shell: Sh
 async def test_injection_closes_when_no_call_can_apply(
     lab_env: LabEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
+    monkeypatch.setattr(next_step, "PERIOD_S", 0.1)
     injection = await injector.inject_or_fail("pause", "tikv1")
     await injector.actor.revert_injections([injection.id])
 
@@ -184,8 +185,7 @@ async def test_injection_closes_when_no_call_can_apply(
     await injector.actor.refresh()
 
     async def is_ended() -> bool:
-        assert injector.actor.list_due() == []
-        return map_states(injector.database) == {injection.id: "reverted"}
+        return await injector.run_due_steps() == {injection.id: "reverted"}
 
     await lab_env.wait_until(is_ended, "its end", seconds=30)
 

@@ -13,17 +13,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from console.faults.cross_platform.log_limit import LOG_LIMIT
-from console.faults.kind import Check, NotConfirmedError, RevertUnderWayError, TargetGoneError
+from console.faults.kind import Check, ExitedAtStartError, NotConfirmedError, RevertUnderWayError, TargetGoneError
 from console.faults.lab import read_loop_time
 from console.faults.pd.down_time import DOWN_TIME
 from console.faults.revert import revert_procedure
 from console.faults.revert.revert_procedure import (
+    RevertPace,
     close_removed,
     find_early_end,
     find_worst_outcome,
     get_pending_seconds,
-    recheck_watched,
-    revert_many,
+    is_healthy,
+    revert_one,
 )
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert, Target
 from console.model.platform import PlatformError
@@ -58,7 +59,7 @@ class Call:
         self.delay_s = delay_s
         self.times: list[float] = []
 
-    async def __call__(self, *_args: object) -> object:
+    async def __call__(self, *_args: object, **_kwargs: object) -> object:
         response = self.responses[min(len(self.times), len(self.responses) - 1)]
         self.times.append(read_loop_time() - START_S)
         await asyncio.sleep(3600 if response is HANG else self.delay_s)
@@ -93,7 +94,7 @@ class Harness:
             untrusted="", end=AsyncMock(), find_revert_reason=Call(""), transition=self._transition, get=Call(None)
         )
         self.identity = SimpleNamespace(refute=Call(None))
-        self.release_markers = Call(None)
+        self.release_markers = AsyncMock(return_value=True)
         self.undone: list[Injection] = []
         self.patch(
             find_kind=lambda *_: self.kind,
@@ -105,7 +106,7 @@ class Harness:
             read_boot_clock=lambda: BOOT_CLOCK_S,
         )
 
-    async def _transition(self, injection: Injection, event: InjectionEvent, _note: str) -> Injection:
+    async def _transition(self, injection: Injection, event: InjectionEvent, _note: str, **_changes) -> Injection:
         return replace(injection, state=event.after)
 
     def patch(self, **functions: object) -> None:
@@ -114,17 +115,14 @@ class Harness:
 
     def revert(self, reason: str = "", **fields: object) -> Revert:
         """Revert `ACTIVE`, with these fields replaced."""
-        results: list[Revert] = []
 
-        async def run() -> None:
+        async def run() -> Revert:
             await asyncio.sleep(START_S)
-            injections = [replace(ACTIVE, **fields)]
-            await revert_many(
-                self.lab, self.journal, injections, reason, progress=results.append, on_undone=self.undone.append
+            return await revert_one(
+                self.lab, self.journal, replace(ACTIVE, **fields), reason, on_undone=self.undone.append
             )
 
-        run_in_virtual_time(run())
-        return results[0]
+        return run_in_virtual_time(run())
 
     @property
     def stored_state(self) -> str:
@@ -159,7 +157,7 @@ def test_undo_is_retried_according_to_its_error(harness, responses, outcome, sta
     assert (result.outcome, harness.stored_state, result.seconds) == (outcome, state, seconds)
     assert detail in result.detail
     assert bool(harness.undone) == (state == "REVERTED")
-    assert bool(harness.release_markers.times) == (outcome == "COMPLETE")
+    assert harness.release_markers.called == (outcome == "COMPLETE")
 
 
 def test_retries_back_off_until_the_deadline_of_the_fault_type(harness) -> None:
@@ -257,7 +255,7 @@ def test_fault_that_never_started_is_not_undone(harness, response) -> None:
     harness.journal.transition = Call(response)
     assert harness.revert(state=InjectionState.INTENT).outcome == "COMPLETE"
     assert harness.kind.revert.times == []
-    assert harness.release_markers.times
+    assert harness.release_markers.called
 
 
 @pytest.mark.parametrize(
@@ -354,16 +352,43 @@ def test_call_stays_pending_while_the_platform_is_unreachable(harness, pending_u
     assert [each > BOOT_CLOCK_S for each in stored] == [is_pending]
 
 
-@pytest.mark.parametrize("pending_s", [0, 0.5])
-@pytest.mark.parametrize(("poll", "is_inactive"), [([HEALTHY], True), ([HEALTHY, EXITED], False), (REMOVED, True)])
-def test_watched_fault_is_undone_again_only_after_its_deadline(harness, pending_s, poll, is_inactive) -> None:
+@pytest.mark.parametrize(
+    ("poll", "expected"), [([HEALTHY], True), ([HEALTHY, EXITED], False), (REMOVED, True), (BUSY, False)]
+)
+def test_health_check_only_reads(harness, poll, expected) -> None:
     harness.kind.verify = Call(poll)
-    watched = replace(ACTIVE, state=InjectionState.WATCHED, pending_until_boot=BOOT_CLOCK_S + pending_s)
-    assert run_in_virtual_time(recheck_watched(harness.lab, harness.journal, watched)) == is_inactive
-    assert bool(harness.kind.revert.times) == (pending_s == 0)
+    assert run_in_virtual_time(is_healthy(harness.lab, ACTIVE, RevertPace())) == expected
+    assert harness.kind.revert.times == []
 
-    harness.journal.untrusted = "wrong owner"
-    assert not run_in_virtual_time(recheck_watched(harness.lab, harness.journal, watched))
+
+@pytest.mark.parametrize(("poll", "state"), [(BUSY, "REVERTING"), (HANG, "REVERTING"), (DENIED, "PARTIAL")])
+def test_unreachable_platform_does_not_fail_the_verification(harness, poll, state) -> None:
+    harness.kind.verify = Call(poll)
+    assert ("retrying" in harness.revert().detail) == (state == "REVERTING")
+    assert harness.stored_state == state
+
+
+def test_undo_is_repeated_during_verification_only_if_a_call_is_pending(harness) -> None:
+    harness.kind.verify = Call(*[[STARTING]] * 16, [HEALTHY])
+    harness.revert(pending_until_boot=BOOT_CLOCK_S + 60)
+    assert harness.kind.revert.times == [0, 3]
+
+    harness.kind.revert = Call(None)
+    harness.kind.verify = Call(*[[STARTING]] * 16, [HEALTHY])
+    harness.revert()
+    assert harness.kind.revert.times == [0]
+
+
+def test_server_that_exits_at_its_start_is_partial(harness) -> None:
+    harness.kind.revert = Call(ExitedAtStartError("exited"))
+    assert (harness.revert().outcome, harness.stored_state) == ("PARTIAL", "PARTIAL")
+
+
+def test_attempt_stops_once_another_process_has_ended_the_injection(harness) -> None:
+    harness.kind.revert = Call(BUSY)
+    harness.journal.get = Call(ACTIVE, replace(ACTIVE, state=InjectionState.FORGOTTEN))
+    harness.revert()
+    assert len(harness.kind.revert.times) == 2
 
 
 @pytest.mark.parametrize(

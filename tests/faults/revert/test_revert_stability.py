@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from console.faults.kind import Check
 from console.faults.lab import read_loop_time
 from console.faults.revert.revert_procedure import RevertPace, _verify_until_stable
+from console.model.fault import Injection
 from console.util.virtual_time import run_in_virtual_time
 
 
@@ -20,6 +21,7 @@ def test_target_that_starts_just_before_the_deadline_must_stay_healthy(healthy_s
         async def verify(*_args) -> list[Check]:
             return [Check(ok=0 <= read_loop_time() - starts_at < healthy_s, message="health", final=False)]
 
-        return await _verify_until_stable(Mock(timeout_factor=1), Mock(verify=verify), {}, RevertPace())
+        recorder = AsyncMock(lab=Mock(timeout_factor=1), injection=Injection("x1", "lab", "kill", ()))
+        return await _verify_until_stable(recorder, Mock(verify=verify), RevertPace())
 
     assert all(check.ok for check in run_in_virtual_time(verify_revert())) is is_verified

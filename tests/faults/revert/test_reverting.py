@@ -217,7 +217,7 @@ async def test_kill_switch_reverts_a_stop_in_progress(lab_env: LabEnv, injector:
     async def is_settled() -> bool:
         state = (await lab_env.inspect("tikv1"))["State"]
         is_reverted = injector.actor.injections[-1].state is InjectionState.REVERTED
-        return bool(state["Running"] and is_reverted and injector.actor.idle)
+        return bool(state["Running"] and is_reverted and not injector.actor.registry.busy)
 
     await lab_env.wait_until(is_settled, "tikv1 running and nothing under way")
 

@@ -23,8 +23,8 @@ import pytest
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.platform import Orphan
-from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outcome, Revert, Target
-from console.model.session.session_events import Noted, Reverted, SessionEvent
+from console.model.fault import Injection, InjectionState, Target
+from console.model.session.session_events import Noted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
 from console.session.crash_recovery import lab_supervisor
@@ -56,20 +56,13 @@ class FakeActor:
     policy: Policy = field(default_factory=lambda: Policy("tester", OWN_CONSOLE))
     refreshed: int = 0
     refresh_errors: list[Exception] = field(default_factory=list)
-    reverted: list[str] = field(default_factory=list)
+    revert_loop: AsyncMock = field(default_factory=AsyncMock)
     lab: Any = field(default_factory=build_lab)
 
     async def refresh(self) -> None:
         self.refreshed += 1
         if self.refresh_errors:
             raise self.refresh_errors.pop()
-
-    async def ensure_leftovers_watched(self) -> None:
-        return
-
-    async def revert_injections(self, ids: list[str], reason: str) -> tuple[Revert, ...]:
-        self.reverted += ids
-        return tuple(Revert(i, "kill", "tikv1", Outcome.COMPLETE, "back") for i in ids)
 
 
 @dataclass
@@ -178,22 +171,12 @@ async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatc
         await reopened.close()
 
 
-async def test_faults_of_earlier_consoles_are_reverted(db: Database) -> None:
-    """Faults of earlier consoles are reverted at the start, but not this console's or detached ones."""
-    live = (
-        build_injection("old", OTHER_CONSOLE),
-        build_injection("mine", OWN_CONSOLE),
-        build_injection("left", DETACHED_OWNER),
-    )
-    actor = FakeActor(live=live)
-    session = FakeSession()
+async def test_start_waits_for_the_reverts_that_are_already_due(db: Database) -> None:
+    actor = FakeActor()
     supervisor = create_supervisor(db, actor)
     await supervisor.claim_lease()
-    await supervisor.revert_leftovers(session)
-
-    assert actor.reverted == ["old"]
-    assert session.notes == [("warn", "reverting 1 injection from an earlier session")]
-    assert [event.result.injection for event in session.reported if isinstance(event, Reverted)] == ["old"]
+    await supervisor.revert_leftovers(FakeSession())
+    assert [name for name, *_ in actor.revert_loop.mock_calls] == ["poll", "wait"]
 
 
 async def test_read_only_console_reverts_nothing(db: Database) -> None:
@@ -206,7 +189,7 @@ async def test_read_only_console_reverts_nothing(db: Database) -> None:
     await read_only.revert_leftovers(session)
     await read_only.sweep_leftovers(session)
 
-    assert actor.reverted == []
+    assert actor.revert_loop.mock_calls == []
     assert session.reported == []
     assert actor.refreshed == 1  # It still reads the journal.
 

@@ -7,7 +7,7 @@ state directory and config file.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from console.faults.revert import revert_procedure
-from console.model.fault import Injection, InjectionEvent, Outcome, Refusal, Revert, Target
+from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Refusal, Revert, Target
 from console.platforms.docker import commands as lab_commands
 from console.platforms.docker import platform as docker_platform
 from console.platforms.docker.engine import EngineError, find_endpoints
@@ -31,6 +31,7 @@ from console.storage.labs import EMBEDDED_PREFIX, read_arming, remember_lab, set
 from console.storage.leases import CONSOLE_LEASE, RUN_LEASE, acquire_lease
 
 FIRST_LAB, SECOND_LAB = "e1/first", "e2/second"
+RETRY_NOTICE = "faults may still be active; the watchdog retries until it responds"
 
 
 @dataclass
@@ -41,20 +42,19 @@ class TwoLabs:
     is_first_engine_down: bool = False
     is_first_journal_full: bool = False
     reverted: list[str] = field(default_factory=list)
+    watchdogs: list[str] = field(default_factory=list)
     closed: list[str] = field(default_factory=list)
     settings: list[Settings] = field(default_factory=list)
 
-    async def revert_many(
-        self, lab: Any, journal: Journal, due: Sequence[Injection], reason: str
-    ) -> tuple[Revert, ...]:
+    async def revert_one(self, lab: Any, journal: Journal, injection: Injection, reason: str, **_: Any) -> Revert:
         if lab.id == FIRST_LAB and self.is_first_journal_full:
             raise StorageError("the journal's disk is full")
-        results = []
-        for injection in due:
-            self.reverted.append(injection.id)
-            await journal.transition(injection, InjectionEvent.RECOVERED)
-            results.append(Revert(injection.id, "kill", "tikv1", Outcome.COMPLETE, "put back"))
-        return tuple(results)
+        self.reverted.append(injection.id)
+        await journal.transition(injection, InjectionEvent.RECOVERED)
+        return Revert(injection.id, "kill", "tikv1", Outcome.COMPLETE, "put back")
+
+    async def start_watchdog(self, _db: Database, _path: Path, _address: str, _project: str, lab: str) -> None:
+        self.watchdogs.append(lab)
 
 
 @pytest.fixture
@@ -66,7 +66,9 @@ async def labs(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
         await remember_lab(db, lab, f"unix:///{project}.sock", project)
         target = Target("tikv1", "c", "n", "s")
         undo = {"container": "c"}
-        await Journal(db, lab).begin(Injection(project, lab, "kill", (target,), undo=undo, owner="dead"))
+        await Journal(db, lab).begin(
+            Injection(project, lab, "kill", (target,), state=InjectionState.VERIFIED, undo=undo, owner="dead")
+        )
     install_mocks(two_labs, monkeypatch)
     yield two_labs
     await db.close()
@@ -107,7 +109,8 @@ def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(orphans, "sweep", find_nothing)
     monkeypatch.setattr(docker_platform, "Engine", Engine)
     monkeypatch.setattr(docker_platform, "DockerLab", Lab)
-    monkeypatch.setattr(revert_procedure, "revert_many", labs.revert_many)
+    monkeypatch.setattr(revert_procedure, "revert_one", labs.revert_one)
+    monkeypatch.setattr(offline_revert, "ensure_watchdog_running", labs.start_watchdog)
 
 
 async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
@@ -157,7 +160,11 @@ async def test_unreachable_engine_does_not_stop_other_reverts(labs: TwoLabs) -> 
     report = await revert_labs(injection=None)
     assert labs.reverted == ["second"]
     (error,) = report.unreachable
-    assert error == "first: the engine at unix:///first.sock is unreachable: connection refused"
+    assert error == f"first: the engine at unix:///first.sock is unreachable: connection refused; {RETRY_NOTICE}"
+    journal = Journal(labs.db, FIRST_LAB)
+    assert [each.state for each in await journal.list_live()] == [InjectionState.REVERTING]
+    assert await journal.find_revert_reason("first") == "revert from the command line"
+    assert labs.watchdogs == [FIRST_LAB]
     assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
@@ -173,7 +180,7 @@ async def test_engine_without_certificates_is_reported_unreachable(
     report = await revert_labs(injection=None)
 
     assert labs.reverted == ["second"]
-    assert report.unreachable == ["first: the certificates of first are gone"]
+    assert report.unreachable == [f"first: the certificates of first are gone; {RETRY_NOTICE}"]
 
 
 async def test_unreadable_settings_do_not_prevent_the_revert(labs: TwoLabs, tmp_path: Path) -> None:

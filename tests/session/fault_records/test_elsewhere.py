@@ -17,7 +17,6 @@ import pytest
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.revert.revert_scheduler import OTHER_PROCESS_GRACE_S
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
@@ -240,18 +239,3 @@ async def test_stuck_injection_is_still_live(session: LocalSession) -> None:
 
     assert [i.state for i in session.actor.live] == [InjectionState.PARTIAL]
     assert [obs.kind for obs in session.list_recorded()] == ["inject", "injected"]
-
-
-async def test_revert_of_another_process_gets_a_grace_period(session: LocalSession) -> None:
-    """After a while this console reverts it, because the other process may have died."""
-    injection = build_injection()
-    await session.other_journal.begin(injection)
-    await session.actor.refresh()
-    await session.other_journal.transition(injection, InjectionEvent.REVERT_BEGAN)
-    await session.actor.refresh()
-
-    assert session.actor.list_due() == []
-
-    # Let the grace period elapse.
-    session.actor._scheduler._next_action_at["x1"] -= OTHER_PROCESS_GRACE_S
-    assert [i.id for i in session.actor.list_due()] == ["x1"]

@@ -16,7 +16,7 @@ import msgspec
 import psutil
 
 from console.faults.cross_platform.process import RestartPlan, SignalPlan, SignalUndo
-from console.faults.kind import InjectionSpec
+from console.faults.kind import ExitedAtStartError, InjectionSpec
 from console.model.component import natural_sort_key
 from console.model.crash import SIGNAL_BASE, EndReason, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
@@ -444,7 +444,8 @@ class LocalLab(lab.ProcessLab):
                 await self._run_supervisor_script(planned_server.supervisor, planned_server.supervisor.scripts.start)
                 await self._wait_for_new_process(ended_server)
         except PlatformError as error:
-            raise PlatformError(f"{ended_server.instance.name} failed to start: {error}") from error
+            error_type = ExitedAtStartError if isinstance(error, ExitedAtStartError) else PlatformError
+            raise error_type(f"{ended_server.instance.name} failed to start: {error}") from error
 
     async def _start_directly(self, server: LocalServer) -> None:
         async with self._inventory.lock:
@@ -456,7 +457,7 @@ class LocalLab(lab.ProcessLab):
         deadline = time.monotonic() + DEADLINE_S
         while self._inventory.get_server(ended_server.instance.id).process == ended_server.process:
             if time.monotonic() > deadline:
-                raise PlatformError(f"its supervisor did not start a process within {DEADLINE_S:g}s")
+                raise ExitedAtStartError(f"its supervisor did not start a process within {DEADLINE_S:g}s")
             await asyncio.sleep(BEAT_S)
             await self.list_instances()
 

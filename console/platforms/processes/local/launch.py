@@ -14,6 +14,7 @@ from pathlib import Path
 
 import psutil
 
+from console.faults.kind import ExitedAtStartError
 from console.model.platform import PlatformError
 from console.platforms.processes.faults import control_groups
 from console.platforms.processes.users import run_as
@@ -94,7 +95,7 @@ def start_again(server: LocalServer) -> LocalServer:
             raise PlatformError("the returned PID belongs to another user")
         return replace(server, process=identity, started_at=discovery.format_start(process), is_child=False)
     except (ValueError, psutil.Error) as error:
-        raise PlatformError("the process exited immediately") from error
+        raise ExitedAtStartError("the process exited immediately") from error
 
 
 def _run_as_server(

@@ -92,6 +92,8 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
 def answer_etcd_write(world: World, request_body: Mapping[str, Any], *, is_delete: bool) -> WireResponse:
     """Handle etcd's `POST /v3/kv/put` or `POST /v3/kv/deleterange` for one key."""
     key = base64.b64decode(str(request_body.get("key") or ""))
+    if request_body.get("ignore_lease") and key not in world.pd.registered:
+        return WireResponse(400, b'{"error":"etcdserver: key not found","code":3}', "application/json")
     world.pd.revision += 1
     if is_delete:
         world.pd.registered.pop(key, None)

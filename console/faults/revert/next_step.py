@@ -1,0 +1,67 @@
+"""Decides what an injection needs next, and how soon. This module does no I/O; `loop.py` carries out the steps."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from console.model.fault import CONSOLE_EXITED, DURATION_OVER, HOST_REBOOTED, Injection, InjectionState
+from console.model.fault_types import FAULTS
+
+PERIOD_S = 3.0  # between the steps of one injection; also the owner's head start on an expired fault
+STUCK_PERIOD_S = 10.0
+SLOW_PERIOD_S = 30.0
+SLOW_AFTER_S = 3600.0
+MAX_PARTIAL_REVERTS = 3  # Each may restart a server that keeps crashing.
+
+
+class Step(Enum):
+    WAIT = auto()  # The fault is being applied.
+    CHECK_EFFECT = auto()  # Revert the fault if it has ended early.
+    REVERT = auto()
+    RETRY = auto()  # Repeat a revert that was requested, but is not verified.
+    WATCH = auto()  # Repeat the revert if the unanswered inject call has taken effect.
+    AWAIT_RECOVERY = auto()  # Repeat the revert only once the target is healthy.
+    DELETE_MARKER = auto()
+
+
+def find_next_step(injection: Injection, *, boot: str, now: float, has_owner: bool) -> tuple[Step | None, str]:
+    """Return the step that an injection needs, or None if there is nothing to do. REVERT comes with its reason.
+
+    Args:
+        boot: The current boot ID.
+        now: The boot clock.
+        has_owner: Whether the fault is detached, or its console is still running.
+    """
+    if not injection.state.live:
+        return Step.DELETE_MARKER if injection.pending_until_boot else None, ""
+    match injection.state:
+        case InjectionState.REVERTING:
+            return Step.RETRY, ""
+        case InjectionState.WATCHED:
+            return Step.WATCH if injection.get_pending_seconds(boot, now) else Step.RETRY, ""
+        case InjectionState.PARTIAL | InjectionState.FAILED:
+            return _choose_stuck_step(injection), ""
+    if injection.boot != boot:
+        return Step.REVERT, HOST_REBOOTED
+    if now >= injection.expires_boot:
+        return Step.REVERT, DURATION_OVER
+    if not has_owner:
+        return Step.REVERT, CONSOLE_EXITED
+    return Step.CHECK_EFFECT if injection.state is InjectionState.VERIFIED else Step.WAIT, ""
+
+
+def _choose_stuck_step(injection: Injection) -> Step | None:
+    """FAILED means that the platform rejected the undo, so another attempt restarts nothing."""
+    fault = FAULTS.get(injection.kind)
+    if not injection.undo or fault is None:
+        return None
+    if fault.destroys_data or injection.partial_count >= MAX_PARTIAL_REVERTS:  # A rebuild restarts every server.
+        return Step.AWAIT_RECOVERY
+    return Step.RETRY
+
+
+def choose_period(injection: Injection, repeated_s: float) -> float:
+    """Return the seconds to wait before a step that has been repeating for `repeated_s`. REVERT never waits."""
+    if repeated_s >= SLOW_AFTER_S:
+        return SLOW_PERIOD_S
+    return STUCK_PERIOD_S if injection.state.stuck else PERIOD_S

@@ -1,0 +1,55 @@
+"""Keeps the markers of this data directory's faults up to date, because other users count them until then."""
+
+from __future__ import annotations
+
+import logging
+
+from console.faults.apply import MAX_PENDING_CALL_S
+from console.faults.lab import Lab
+from console.faults.other_users.markers import mark_answered, release_markers
+from console.model.fault import Injection
+from console.model.platform import PlatformError
+from console.storage import StorageError
+from console.storage.journal import Journal
+from console.storage.leases import read_boot_clock, read_boot_id
+
+LOG = logging.getLogger(__name__)
+
+
+async def confirm(lab: Lab, injection: Injection) -> bool:
+    """Tell other users that an injection's call was answered. Returns False if that must be repeated."""
+    try:
+        await mark_answered(lab, injection.id)
+    except PlatformError as error:
+        LOG.debug("failed to update the fault marker of %s: %s", injection.id, error)
+        return False
+    return True
+
+
+async def finish_release(lab: Lab, journal: Journal, injection: Injection) -> None:
+    """Delete the marker of an ended injection, and record in the journal when it cannot come back.
+
+    A delayed write can restore it until `pending_until_boot`. While the platform is unreachable, that deadline moves.
+    If only PD is unavailable, the attempts end a while after it, because this host may never reach PD.
+    """
+    until = injection.pending_until_boot if injection.boot == read_boot_id() else 0.0
+    if await release_markers(lab, [injection.id]):
+        is_final = read_boot_clock() >= until
+    elif await _is_reachable(lab):
+        is_final = read_boot_clock() >= until + MAX_PENDING_CALL_S
+    else:
+        is_final = False
+        until = read_boot_clock() + MAX_PENDING_CALL_S
+    if is_final or until > injection.pending_until_boot:
+        try:
+            await journal.set_pending(injection.id, 0.0 if is_final else until)
+        except StorageError as error:
+            LOG.warning("%s", error)
+
+
+async def _is_reachable(lab: Lab) -> bool:
+    try:
+        await lab.list_reachable()
+    except PlatformError:
+        return False
+    return True
