@@ -35,12 +35,14 @@ from .other_users.foreign_faults import check_lab, claim_targets
 from .other_users.marker_evidence import LIMIT_KINDS
 from .other_users.markers import lacks_marker_api, release_markers
 from .platform import get_platform
+from .revert import own_markers
 from .revert.loop import RevertLoop
 from .revert.revert_procedure import Progress, RevertPace, UndoneListener, find_worst_outcome, withdraw
 from .safety.guard import depends_on_quorum
 from .safety.guard_input_reader import ClusterReader
 
 MAX_PLAN_DELAY_S = 2.0  # On a busy host, monitoring may be fresh only briefly.
+CONFIRM_TIMEOUT_S = 0.25  # The fault may have stalled PD. The revert loop then updates its marker later.
 _KILL_SWITCH_REFUSAL = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
 
 
@@ -77,6 +79,7 @@ class Actor(LabControl):
         self._applier = Applier(lab, self.registry, clock)
         owner = "" if policy.detached else policy.owner  # The watchdog looks after detached faults.
         self.revert_loop = RevertLoop(lab, db, self.registry, self.audit, owner, pace)
+        self.revert_loop.is_passive = bool(policy.read_only)
         self._watchdog_error = ""
         self._inject_lock = asyncio.Lock()
         self._kill_switch = asyncio.Event()  # Replaced after each use.
@@ -158,6 +161,9 @@ class Actor(LabControl):
                 return await self._revert_failed_start(ids, errors[0])
             applied = tuple(self.registry[i] for i in ids)
             await release_markers(self.lab, [each.id for each in applied if not each.state.live])  # one-shot faults
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CONFIRM_TIMEOUT_S):
+                    await asyncio.gather(*(own_markers.confirm(self.lab, each) for each in applied if each.state.live))
             return applied
 
     async def _revert_failed_start(self, ids: Sequence[str], error: str) -> Refusal:

@@ -57,6 +57,7 @@ class RevertLoop:
         self._owner = owner
         self._holder = f"{owner} {os.getpid()}"
         self.pace = pace or RevertPace()
+        self.is_passive = False  # If set, it only finishes the reverts that this process was asked for.
         # A session replaces these, to show its reverts and the retries that change something.
         self.revert_due: Callable[[Sequence[str], str], Awaitable[object]] = self.revert
         self.on_undone: UndoneListener | None = None
@@ -94,6 +95,8 @@ class RevertLoop:
     async def _list_needs(self, trusts_leases: bool) -> list[tuple[Injection, Step, str]]:
         owners = {self._owner, DETACHED_OWNER}
         injections = [*self._registry.live, *self._registry.unreleased]
+        if self.is_passive:
+            injections = [i for i in injections if i.id in self._tried_ids]
         self._tried_ids &= {i.id for i in injections}
         self._confirmed_ids &= {i.id for i in injections}
         if any(i.owner not in owners for i in injections):

@@ -314,7 +314,7 @@ async def forget_injection(injection: str) -> list[Injection]:
                 note = f"forgotten by {describe_operator()}; its revert was not verified"
                 forgotten.append(await journal.transition(each, InjectionEvent.FORGOTTEN, note, pending_until_boot=0.0))
                 row = {"lab": lab.id, "id": each.id, "kind": each.kind, "target": each.component}
-                await AuditTrail(db, describe_operator()).append("forget", row)
+                await AuditTrail(db, describe_operator()).append("forget-revert", row)
     return forgotten
 
 

@@ -15,6 +15,7 @@ from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.other_users.foreign_faults import check_lab, read_claims
 from console.faults.other_users.markers import read_markers, write_marker
+from console.faults.revert import own_markers
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.fault_types import FAULTS
@@ -79,12 +80,27 @@ async def test_race_has_one_winner(injector: Injector, second: Injector, lab: Do
 async def test_overdue_fault_is_reported_until_repaired(
     lab_env: LabEnv, injector: Injector, second: Injector, kind: str, repair: list[str]
 ) -> None:
-    await injector.inject_or_fail(kind, "tikv1")
+    assert await own_markers.confirm(injector.actor.lab, await injector.inject_or_fail(kind, "tikv1"))
     with mock.patch.object(second.actor.lab, "read_wall", return_value=time.time() + 3600):
         (fault,) = (await second.actor.check_lab()).faults
         assert "overdue since" in fault.detail
         await lab_env.run_docker(*repair, lab_env.name("tikv1"))
         assert (await second.actor.check_lab()).faults == []
+
+
+@pytest.mark.parametrize("kind", ["kill", "isolate-peers"])
+async def test_marker_of_an_unanswered_call_counts_until_it_is_deleted(
+    injector: Injector, second: Injector, lab: DockerLab, kind: str
+) -> None:
+    """Its target is healthy, but a cut link may still hold the call."""
+    injection = await injector.inject_or_fail(kind, "tikv2")
+    (marker,), _ = await read_markers(lab)
+    await injector.actor.revert_injections([injection.id])
+    await write_marker(lab, replace(marker, began=1, starts_by=1, expires=1, is_answered=False))
+    assert (await inject_guarded(second, "kill", "tikv1")).code == "QUORUM"
+
+    assert await own_markers.confirm(lab, injection)
+    assert not (await second.actor.check_lab()).faults
 
 
 @pytest.mark.parametrize(("late_s", "kind"), [(0.9, "hidden"), (1.0, "pause")])
@@ -113,7 +129,7 @@ async def test_interrupted_restart_is_reported(
 ) -> None:
     await injector.inject_or_fail("kill", "tikv1")
     (marker,), _ = await read_markers(lab)
-    await write_marker(lab, replace(marker, kind="restart", starts_by=1, expires=1))
+    await write_marker(lab, replace(marker, kind="restart", starts_by=1, expires=1, is_answered=True))
     assert (await second.actor.check_lab()).faults
     await lab_env.run_docker("start", lab_env.name("tikv1"))
     assert not (await second.actor.check_lab()).faults
@@ -275,7 +291,7 @@ async def test_overdue_marker_is_deleted_only_if_nothing_is_left(
 ) -> None:
     injection = await injector.inject_or_fail("isolate-peers", "tikv2")
     (marker,), _ = await read_markers(lab)
-    overdue = replace(marker, began=1, starts_by=1, expires=1)
+    overdue = replace(marker, began=1, starts_by=1, expires=1, is_answered=True)
     await write_marker(lab, overdue)
     assert (await inject_guarded(second, "kill", "tikv1")).code == "QUORUM"
     assert (await second.actor.check_lab()).faults
