@@ -77,6 +77,7 @@ class TimelineEvent(Struct, frozen=True):
     action: str = ""  # the platform event behind the line, such as `pause`
     refusal: str = ""  # the request and the reason, if the line reports a refusal
     source_name: str = ""  # the data source, if the line reports that it became unavailable or was restored
+    key: str = ""  # identifies a line whose time and text are refined as measurements arrive
 
 
 class FaultEntry(Struct, frozen=True):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,7 @@ from console.cli.options.inject_arguments import (
 )
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.output.inject_result import print_injections, print_outcome, print_preview, print_reverts
+from console.cli.output.standard_streams import OutputLostError
 from console.faults.preview.expected_effect import needs_rates
 from console.faults.safety import guard
 from console.model.exit_codes import ExitCode
@@ -58,11 +60,14 @@ from console.util.own_process import pause_garbage_collection
 from .completion import KIND, TARGET
 
 if TYPE_CHECKING:
+    from console.model.view import TimelineEvent
     from console.session.live import Session
 
 BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 RATES_TIMEOUT_S = 8.0
 REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
+_SETTLE_S = 0.5
+_EventKey = tuple[str, int]  # A timeline event's key or text, and the number of its occurrence.
 _REVERT_GRACE_S = 90  # How long a watch waits for the revert after the fault expires.
 _USAGE_REFUSALS = (
     RefusalCode.UNKNOWN_KIND,
@@ -307,13 +312,17 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
 
 
 class _TimelineWatcher:
-    """Waits for an injection's progress, and meanwhile prints new timeline events unless `quiet` is set."""
+    """Waits for an injection's progress, and meanwhile prints new timeline events unless `quiet` is set.
+
+    The timeline revises its events as measurements arrive, but a printed line cannot be revised. Each event is
+    therefore printed once, when it has settled.
+    """
 
     def __init__(self, session: Session, *, quiet: bool) -> None:
         self._session = session
         self._quiet = quiet
-        # Count printed events by text, because an event can be inserted earlier or have its time refined later.
-        self._printed_counts = Counter(event.text for event in session.view().timeline)
+        self._printed = {key for key, _ in self._identify_events()}
+        self._seen_at: dict[tuple[_EventKey, TimelineEvent], float] = {}  # When each unprinted event last changed.
 
     async def wait_for_end(self, injection_ids: Sequence[str], timeout_s: float) -> None:
         """Wait until none of these injections is active."""
@@ -334,18 +343,28 @@ class _TimelineWatcher:
 
     async def _print_events_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
         def poll() -> bool:
-            self._print_new_events()
+            self.print_new_events(_SETTLE_S)
             return condition()
 
         await self._session.wait_until(poll, timeout_s)
 
-    def _print_new_events(self) -> None:
+    def print_new_events(self, settle_s: float = 0.0) -> None:
+        """Print the events that are not printed yet, and have not changed for `settle_s`."""
+        now = time.monotonic()
+        unprinted = {key: event for key, event in self._identify_events() if key not in self._printed}
+        self._seen_at = {version: self._seen_at.get(version, now) for version in unprinted.items()}
+        for key, event in unprinted.items():
+            if not self._quiet and now - self._seen_at[key, event] >= settle_s:
+                self._printed.add(key)
+                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
+
+    def _identify_events(self) -> Iterator[tuple[_EventKey, TimelineEvent]]:
+        """Yield each event with its identity. Its position and time cannot be used, because both can change."""
         counts = Counter[str]()
         for event in self._session.view().timeline:
-            counts[event.text] += 1
-            if not self._quiet and counts[event.text] > self._printed_counts[event.text]:
-                self._printed_counts[event.text] += 1
-                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
+            name = event.key or event.text
+            counts[name] += 1
+            yield (name, counts[name]), event
 
 
 async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
@@ -366,7 +385,10 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
         longest_s = max(injection.expires_wall - injection.began_wall for injection in session.view().injections)
         await watcher.wait_for_end(injection_ids, longest_s + _REVERT_GRACE_S)
         await watcher.wait_for_revert_result(since=began)
+        watcher.print_new_events()
     except asyncio.CancelledError:
+        with suppress(OutputLostError):  # The revert must still run.
+            watcher.print_new_events()
         print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
     except BaseException:

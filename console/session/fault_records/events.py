@@ -131,6 +131,8 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
     wording = _WORDS_BY_IMPACT_TYPE[period.type]
     end_text = wording.end_text.format(duration=format_length(period), errors=pluralize(period.errors, "error"))
+    alike = [each for each in record.impact.periods if (each.source, each.type) == (period.source, period.type)]
+    key = f"{record.key}/{source}/{period.type.name}/{alike.index(period)}"
 
     # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
@@ -141,10 +143,10 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
         start_text = f"{subject} {wording.start_text}{_describe_detection_delay(period, record)}"
-        yield TimelineEvent(began, source, start_text, wording.start_tone)
+        yield TimelineEvent(began, source, start_text, wording.start_tone, key=f"{key}/start")
     has_ended = not period.is_ongoing and not period.is_end_unknown
     if has_ended and not _turns_into_throughput_loss(period, record):
-        yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
+        yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good", key=f"{key}/end")
 
 
 def _describe_detection_delay(period: ImpactPeriod, record: FaultRecord) -> str:
