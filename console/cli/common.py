@@ -20,6 +20,7 @@ from console.model.platform import ClusterOption, OpenError, list_platform_names
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
 from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, has_source_changed, preload_modules
+from console.util.output_queue import queue_output
 from console.util.own_process import calculate_beat_delay, list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
@@ -398,10 +399,14 @@ def parse_name_list(values: Iterable[str], what: str, choices: Collection[str]) 
 
 
 def run_async(work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) -> T:
-    """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal."""
-    if in_virtual_time:
+    """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal.
+
+    Blocked output does not stop the event loop. This returns once the output has been written.
+    """
+    if in_virtual_time:  # A blocked write also stops the virtual clock, so nothing becomes overdue.
         return run_in_virtual_time(_run_until_signal(work))
-    return asyncio.run(_run_in_real_time(work))
+    with queue_output():
+        return asyncio.run(_run_in_real_time(work))
 
 
 async def _run_in_real_time(work: Coroutine[Any, Any, T]) -> T:

@@ -19,6 +19,7 @@ from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.util.installation import RESTART_MESSAGE, has_source_changed
+from console.util.output_queue import queue_output
 from console.util.own_process import expand_path_variables, pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
@@ -201,6 +202,8 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
 
     if shows_all:
         raise click.UsageError("--all applies only to help: `chaos-console help --all`")
+    if ctx.invoked_subcommand == "revert":  # It also prints before and between its event loops.
+        ctx.with_resource(queue_output())
     ctx.with_resource(separate_root_data(ctx.invoked_subcommand))
     _check_data_access(ctx)
     try:

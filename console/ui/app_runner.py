@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 from console.log import LOG_FILE
 from console.util.caches import release_cached_memory
 from console.util.installation import RESTART_MESSAGE, has_source_changed
+from console.util.output_queue import QueuedStream, queue_output
 from console.util.own_process import calculate_beat_delay, keep_large_buffers_off_heap
 from console.util.thread_pool import install_thread_pool
 
@@ -39,7 +40,7 @@ class TolerantStream:
     and block the event loop, so faults would not be reverted.
     """
 
-    def __init__(self, file: TextIO, report_loss: Callable[[], None]) -> None:
+    def __init__(self, file: TextIO | QueuedStream, report_loss: Callable[[], None]) -> None:
         self._file = file
         self._report_loss = report_loss
 
@@ -86,7 +87,7 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
         app.limit_colours(os.environ)
     ttys = list_terminals()
     try:
-        with asyncio.Runner(loop_factory=_create_event_loop) as runner:
+        with queue_output(), asyncio.Runner(loop_factory=_create_event_loop) as runner:
             code = runner.run(_run_until_exit(app, mouse, ttys, size or shutil.get_terminal_size()))
     except OSError:
         if not is_terminal_gone(ttys):
@@ -136,13 +137,13 @@ def _redirect_to_null(ttys: list[int]) -> None:
 
 @contextlib.contextmanager
 def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]:
-    """Call `report_loss` instead of raising when a write to stderr fails inside this context."""
+    """Queue writes to stderr inside this context, and call `report_loss` instead of raising when one fails."""
     previous_stderr = sys.stderr
     real_stderr = sys.__stderr__
     if real_stderr is None:
         yield
         return
-    wrapped_stream = cast(Any, TolerantStream(real_stderr, report_loss))
+    wrapped_stream = cast(Any, TolerantStream(QueuedStream(real_stderr), report_loss))
     sys.stderr = sys.__stderr__ = wrapped_stream  # type: ignore[misc]
     try:
         yield

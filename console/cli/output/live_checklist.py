@@ -27,6 +27,7 @@ from console.suites.progress import WARNING_STEP, ProgressEvent
 from console.ui.results.result_table import draw_rows
 from console.ui.results.result_text import MAX_COLUMNS, TERMINAL_STYLES, convert_lines
 from console.ui.terminal.plain_characters import can_draw, make_plain
+from console.util.output_queue import QueuedStream, count_queued_writes
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -39,11 +40,16 @@ FRAME_S = 4.0  # The virtual time between two views for the dashboard.
 WATCHED_FRAME_S = 0.5  # The same interval in real time, while the user watches.
 
 
-class LiveChecklist:
-    """Listens to a test's progress events. In virtual time, it shows no time left.
+class _FrameSkippingLive(Live):
+    """Skips redraws while the terminal is behind, so that stale frames do not fill the output queue."""
 
-    Rich redraws from its own thread, so a slow terminal does not delay a revert.
-    """
+    def refresh(self) -> None:
+        if not count_queued_writes():
+            super().refresh()
+
+
+class LiveChecklist:
+    """Listens to a test's progress events. In virtual time, it shows no time left."""
 
     def __init__(self, checklist: Checklist, now: Callable[[], float], *, is_virtual: bool) -> None:
         self.checklist = checklist
@@ -51,7 +57,8 @@ class LiveChecklist:
         self._read_view: Callable[[], View | None] = lambda: None
         self._began = now()
         self._is_virtual = is_virtual
-        self._terminal = Console(file=sys.__stderr__)  # `sys.stderr` removes escape sequences.
+        stream = QueuedStream(sys.__stderr__ or sys.stderr)  # `sys.stderr` removes escape sequences.
+        self._terminal = Console(file=cast(TextIO, stream))
         self._is_live = sys.stderr.isatty() and self._terminal.is_interactive
 
     @contextlib.contextmanager
@@ -60,7 +67,7 @@ class LiveChecklist:
         if not self._is_live:
             yield
             return
-        live = Live(
+        live = _FrameSkippingLive(
             console=self._terminal,
             get_renderable=self._draw,
             refresh_per_second=REFRESHES_PER_S,

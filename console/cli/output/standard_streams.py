@@ -1,4 +1,4 @@
-"""Wraps stdout and stderr to handle closed streams, full disks and characters that the encoding lacks."""
+"""Wraps stdout and stderr to handle closed or blocked streams, full disks and unencodable characters."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TextIO
+from typing import Any, TextIO, cast
 
 import click
 
 from console.model.exit_codes import ExitCode
+from console.util.output_queue import QueuedStream
 from console.util.safe_output import CleanStream
 
 SIGNAL_CODE_BASE = 128  # A process that a signal ends exits with this plus the signal's number.
@@ -155,7 +156,7 @@ def _prepare_stream(stream: TextIO | None) -> TextIO:
         return open(os.devnull, "w", encoding="utf-8")
     if isinstance(stream, io.TextIOWrapper):  # Tests may substitute another stream type.
         stream.reconfigure(errors=PLAIN_ERROR_HANDLER)
-    return stream
+    return cast(TextIO, QueuedStream(stream))
 
 
 def _replace_characters(error: UnicodeError) -> tuple[str, int]:

@@ -125,7 +125,7 @@ class TerminalApp(App[int], inherit_bindings=False):
             self._write_pieces(screen, pieces)
 
     def _is_link_free(self) -> bool:
-        """Return whether the terminal can accept another frame. A backlog of frames would block the event loop."""
+        """Return whether the terminal can accept another frame. A backlog would only show stale frames later."""
         is_retry_scheduled = self._link.redraw_due
         is_free = self._link.is_free(getattr(self._driver, "queued_write_count", 0))
         if not is_free and not is_retry_scheduled:

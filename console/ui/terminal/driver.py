@@ -27,6 +27,8 @@ from textual.message import Message
 from textual.message_pump import MessagePump
 from textual.widget import Widget
 
+from console.util.output_queue import count_queued_writes, wait_for_output
+
 from .keyboard_layout import AmbiguousKey, LayoutParser, parse_key_press
 from .plain_characters import make_plain
 
@@ -284,6 +286,11 @@ class TerminalDriver(LinuxDriver):
             self._frame_parts = None
         super().write(make_plain(data) if getattr(self._app, "is_ascii", False) else data)
 
+    def suspend_application_mode(self) -> None:
+        """Restore the terminal, and wait until it has the output, because the process is about to stop."""
+        super().suspend_application_mode()
+        wait_for_output()
+
     def suspend_process_group(self) -> None:
         """Release the terminal, then stop the process group. Returns when the group is resumed.
 
@@ -300,7 +307,7 @@ class TerminalDriver(LinuxDriver):
     @property
     def queued_write_count(self) -> int:
         """The number of writes still queued for the terminal."""
-        return 0 if self._writer_thread is None else self._writer_thread._queue.qsize()
+        return 0 if self._writer_thread is None else self._writer_thread._queue.qsize() + count_queued_writes()
 
     def run_input_thread(self) -> None:
         """Read input until the console exits or the terminal is closed.

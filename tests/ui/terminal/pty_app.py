@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import pty
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import termios
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -81,6 +83,15 @@ class Terminal:
 
     def signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
+
+    @contextlib.contextmanager
+    def freeze(self) -> Iterator[None]:
+        """Accept no output during the block, like a stalled SSH link."""
+        termios.tcflow(self._slave, termios.TCOOFF)
+        try:
+            yield
+        finally:
+            termios.tcflow(self._slave, termios.TCOON)
 
     def hang_up(self) -> None:
         """Close the pty, as closing a terminal window does."""
