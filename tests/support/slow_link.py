@@ -1,4 +1,4 @@
-"""A TCP relay on loopback that behaves like a long, lossy link. It needs no root, and passes TLS through."""
+"""A TCP relay on loopback that behaves like a long, lossy link that can be cut. It needs no root, and passes TLS."""
 
 from __future__ import annotations
 
@@ -26,6 +26,8 @@ class SlowLink:
         self._loss = loss
         self._rng = random.Random(1)
         self._listeners: list[asyncio.Server] = []
+        self._is_cut = False
+        self._clients: set[asyncio.StreamWriter] = set()
 
     @contextlib.contextmanager
     def run(self) -> Iterator[SlowLink]:
@@ -47,12 +49,29 @@ class SlowLink:
         self._listeners.append(asyncio.run_coroutine_threadsafe(starting, self._loop).result(TIMEOUT_S))
         return self._listeners[-1].sockets[0].getsockname()[1]
 
+    @contextlib.contextmanager
+    def cut(self) -> Iterator[None]:
+        """Drop every open connection, and each new one during the block."""
+        self._is_cut = True
+        try:
+            asyncio.run_coroutine_threadsafe(self._drop_connections(), self._loop).result(TIMEOUT_S)
+            yield
+        finally:
+            self._is_cut = False
+
+    async def _drop_connections(self) -> None:
+        for client in self._clients:
+            client.transport.abort()
+
     async def _relay(self, port, from_client, to_client) -> None:
         self.connection_count += 1
+        self._clients.add(to_client)
         with contextlib.suppress(OSError), contextlib.closing(to_client):
-            await asyncio.sleep(self._round_trip_s)
-            from_server, to_server = await asyncio.open_connection("127.0.0.1", port)
-            await asyncio.gather(self._copy(from_client, to_server), self._copy(from_server, to_client))
+            if not self._is_cut:
+                await asyncio.sleep(self._round_trip_s)
+                from_server, to_server = await asyncio.open_connection("127.0.0.1", port)
+                await asyncio.gather(self._copy(from_client, to_server), self._copy(from_server, to_client))
+        self._clients.remove(to_client)
 
     async def _copy(self, reader, writer) -> None:
         chunks = asyncio.Queue(MAX_CHUNKS_IN_FLIGHT)

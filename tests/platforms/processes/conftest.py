@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -32,6 +32,7 @@ from console.session.factory import open_on_lab
 from console.session.live import Session
 from console.session.options import Options
 from tests.support.ports import reserve_port
+from tests.support.sshd import SSHD_PATH, run_sshd
 
 CLONE_NEWNET = 0x40000000
 DEADLINE_S = 60.0
@@ -238,7 +239,6 @@ async def wait_for_name(session: Session, fault: str, component: str) -> None:
 
 
 HOST_ADDRESSES = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
-SSHD_PATH = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
 
 
 def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, user: str = "tidb") -> Path:
@@ -282,27 +282,7 @@ def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     for name in servers.address:
         control_unit(servers, "start", name)
     key = write_meta(tmp_path, monkeypatch, topology, getpass.getuser()) / "ssh/id_rsa"
-    for path in (key, tmp_path / "host"):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
-    (tmp_path / "known").write_text(f"* {(tmp_path / 'host.pub').read_text()}")
-    (tmp_path / "sshd_config").write_text(
-        f"Port {port}\n{''.join(f'ListenAddress {host}{chr(10)}' for host in HOST_ADDRESSES)}HostKey {tmp_path}/host\n"
-        f"AuthorizedKeysFile {key}.pub\nPidFile none\nUsePAM no\nStrictModes no\nPasswordAuthentication no\n"
-        f"SetEnv HOME={tmp_path} PATH={servers.bin}:/usr/bin:/bin\n"
-    )
-    ssh = f'#!/bin/sh\nexec {shutil.which("ssh")} -F none -oUserKnownHostsFile={tmp_path}/known "$@"\n'
-    (tmp_path / "ssh").write_text(ssh)
-    (tmp_path / "ssh").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    if os.getuid() == 0:
-        Path("/run/sshd").mkdir(exist_ok=True)
-    sshd = subprocess.Popen([SSHD_PATH, "-D", "-E", tmp_path / "sshd.log", "-f", tmp_path / "sshd_config"])
-    try:
-        wait_until(lambda: is_listening(f"{HOST_ADDRESSES[-1]}:{port}"))
+    with closing(servers), run_sshd(tmp_path, HOST_ADDRESSES, port, key=key, monkeypatch=monkeypatch):
         servers.wait()
         servers.ssh_port = port
         yield servers
-    finally:
-        sshd.terminate()
-        sshd.wait()
-        servers.close()

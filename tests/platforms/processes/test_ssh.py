@@ -19,8 +19,9 @@ from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, She
 from console.platforms.processes.tiup.ssh import MAX_SESSIONS, SshShell
 from console.util.revert_priority import prioritize_revert
 from tests.support.ports import reserve_port
+from tests.support.sshd import SSHD_PATH
 
-from .conftest import SSHD_PATH, is_listening, wait_until
+from .conftest import is_listening, wait_until
 
 pytestmark = pytest.mark.thorough
 
