@@ -30,11 +30,12 @@ class ReplicaRepair:
         self.peer_ids = 1_000_000
         self.unplaced_count = 0  # pd_checker_event_count{type="rule_checker",name="no-store-replace"}
         self._peer_add_times: dict[int, list[float]] = {}  # store ID -> peer add times, for the store limit
+        self._is_repairing = False  # The next round is scheduled, so the periodic check must not start another.
         kernel.repeat(TOMBSTONE_CHECK_S, TOMBSTONE_CHECK_S, self._check_stores)
 
     def _check_stores(self) -> None:
         lost_stores = self._list_lost_stores()
-        if lost_stores and self.schedule.get_leader_uptime() is not None:
+        if lost_stores and not self._is_repairing and self.schedule.get_leader_uptime() is not None:
             self._repair_regions(lost_stores)
         for meta in self.stores.metas.values():
             is_empty = self.stores.region_counts[meta.id] <= 0
@@ -71,7 +72,10 @@ class ReplicaRepair:
                     break
                 if meta.id in region.peers and region.id not in self.schedule.operators and region.healthy:
                     self._replace_peer(region, meta)
-        if self._list_lost_stores():
+        # Without a spare store, no round can move a peer, so the periodic check is enough.
+        has_spare_store = any(len(region.peers) < len(self.stores.metas) for region in self.raft.regions.values())
+        self._is_repairing = has_spare_store and bool(self._list_lost_stores())
+        if self._is_repairing:
             self.kernel.call_later(REPAIR_PERIOD_S, lambda: self._repair_regions(self._list_lost_stores()))
 
     def _replace_peer(self, region: Region, lost_store: StoreMeta) -> None:
