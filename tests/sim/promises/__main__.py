@@ -22,7 +22,7 @@ from console.util.installation import preload_modules
 
 from .checkers import find_violations
 from .history import History
-from .plan import Plan, generate_plan
+from .plan import Plan, generate_base_plan, generate_plan
 from .simulation import simulate
 
 MAX_RUN_S = 300  # in real time
@@ -32,6 +32,13 @@ LAZY_MODULES = (
     *("console.session.one_shot_injector", "console.monitor.observe.read_probes.reading_client", "aiomysql"),
     *(f"console.platforms.{name}" for name in ("kubernetes.platform", "processes.platform")),
 )
+
+
+def preload_console() -> None:
+    """Load what every run needs before the fork, so that it is loaded once and on the real clock."""
+    preload_modules(*LAZY_MODULES)
+    load_platform()
+    load_tables()
 
 
 def run_plans(plans: Iterable[Plan]) -> Iterator[tuple[Plan, History]]:
@@ -70,6 +77,8 @@ def print_failure(plan: Plan, checker: str) -> None:
             f"{command.user}: `{' '.join(command.words)}` exited with {command.code}: {command.errors[-300:].strip()}"
         )
         events.append((command.ended, text))
+    events += [(each.began, f"{each.user}: bad link until {each.ended:.1f}s") for each in history.bad_links]
+    events += [(each.began, f"{each.user}: watchdog until {each.ended:.1f}s") for each in history.watchdogs]
     for each in history.statements:
         events.append((each.at, f"{each.user} sees {each.fault} on {','.join(each.servers)}: {each.symptoms}"))
     for at, text in sorted(events):
@@ -80,13 +89,34 @@ def print_failure(plan: Plan, checker: str) -> None:
 
 def count_events(history: History) -> Counter[str]:
     """Count what the checkers had to judge, which shows whether the generator still reaches it."""
+    outages_s = [each.ended - each.began for each in history.bad_links]
+    signals = Counter(each.signal for each in history.watchdog_losses)
     return Counter(
         {
-            "faults": len({cause.request for cause in history.causes} - {None}),
+            "faults": len({cause.request for cause in history.causes if cause.request and not cause.request.is_probe}),
             "quorum refusals": sum(each.refusal.startswith("QUORUM") for each in history.requests),
             "reverts": sum(each.words[0] == "revert" for each in history.commands),
             "confident diagnoses": sum(each.is_confident for each in history.statements),
             "passed tests": sum(each.words[0] == "cluster" and each.code == 0 for each in history.commands),
+            "bad links over 180s": sum(seconds > 180 for seconds in outages_s),
+            "bad links over 1h": sum(seconds > 3600 for seconds in outages_s),
+            "cuts at a request": len(history.request_cuts),
+            "reverts on a bad link": sum(
+                any(link.user == each.user and link.began <= each.at < link.ended for link in history.bad_links)
+                for each in history.revert_requests
+            ),
+            "killed watchdogs": signals["KILL"],
+            "suspended watchdogs": signals["STOP"],
+            "terminated watchdogs": signals["TERM"],
+            "suspended consoles": len(history.suspensions),
+            "killed reverts": history.killed_reverts,
+            "slow lease releases": len(history.slow_releases),
+            "starts of crashing servers": sum(each.starts for each in history.crash_periods),
+            "unconfirmed injections": sum(
+                each.refusal.startswith(("NOT_APPLIED", "MAY_BE_ACTIVE")) for each in history.requests
+            ),
+            "injections after healing": len(history.probes),
+            "forgotten markers": sum(each.is_forgotten for each in history.probes),
         }
     )
 
@@ -96,14 +126,14 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--seeds", type=int, required=True, help="the number of seeds")
     parser.add_argument("--keep-going", action="store_true", help="list all failing seeds, and shorten none")
+    parser.add_argument("--no-mishaps", action="store_true", help="run each seed's plan without its mishap")
     arguments = parser.parse_args()
-    preload_modules(*LAZY_MODULES)
-    load_platform()
-    load_tables()
+    preload_console()
+    generate = generate_base_plan if arguments.no_mishaps else generate_plan
 
     totals = Counter()
     failed_count = 0
-    for plan, history in run_plans(map(generate_plan, range(arguments.seed, arguments.seed + arguments.seeds))):
+    for plan, history in run_plans(map(generate, range(arguments.seed, arguments.seed + arguments.seeds))):
         totals += count_events(history)
         violations = find_violations(history, plan.setup)
         failed_count += bool(violations)

@@ -8,9 +8,19 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator
 
+from .duty import UNDO_S, choose_retry_limit, list_unattended
 from .history import Cause, Command, History, Listing, QuorumLoss, Request, Statement
 from .impact_checkers import check_impact_figures, check_outage_floor, check_periods, check_views
 from .plan import Setup
+from .revert_checkers import (
+    check_crashing_servers,
+    check_faults_are_accepted,
+    check_injections_finish,
+    check_not_applied,
+    check_overdue_is_reported,
+    check_requested_reverts,
+    check_watchdog_is_replaced,
+)
 from .verdicts import describe_contradiction, measure_disruption
 
 NOTICE_S = 5.0  # A running console knows about a failure after this time.
@@ -63,9 +73,11 @@ def _must_be_known(cause: Cause, request: Request) -> bool:
 
 def check_safe_faults_are_allowed(history: History, setup: Setup) -> Iterator[str]:
     """A guard that refuses everything keeps the first promise too."""
-    if len(history.requests) != 1 or history.causes or history.bad_links or setup.members < 3:
+    requests = [request for request in history.requests if not request.is_probe]
+    causes = [cause for cause in history.causes if not (cause.request and cause.request.is_probe)]
+    if len(requests) != 1 or causes or history.bad_links or setup.members < 3:
         return
-    (request,) = history.requests
+    (request,) = requests
     if request.refusal.startswith(("QUORUM", "CONFLICT", "STALE", "CANNOT_CHECK")) and "zone" not in request.refusal:
         yield f"the only fault on a healthy cluster was refused: {request.refusal}"
 
@@ -99,9 +111,13 @@ def check_expiry(history: History, _setup: Setup) -> Iterator[str]:
             deadline += 30  # the grace period of the shutdown
         if not cause.has_timer:  # It needs the watchdog, and the watchdog needs the machine and its link.
             user = cause.request.user
-            for link in history.bad_links:
-                if link.user == user and link.began < deadline:
-                    deadline = max(deadline, link.ended + LINK_RECOVERY_S)
+            expires = cause.request.asked + cause.request.duration_s
+            links = [link for link in history.bad_links if link.user == user]
+            # While a step has left the user without a watchdog, no process exists that could revert the fault.
+            for gap in sorted([*links, *list_unattended(history, cause.request)], key=lambda gap: gap.began):
+                if gap.began < deadline:
+                    retry_s = choose_retry_limit(gap.ended - expires) + UNDO_S  # longer only after the first hour
+                    deadline = max(deadline, gap.ended + max(LINK_RECOVERY_S, retry_s))
             if any(off.user == user and cause.request.asked <= off.began < deadline for off in history.power_offs):
                 continue
         if min(cause.ended, history.ended) > deadline:
@@ -128,8 +144,8 @@ def check_listings(history: History, _setup: Setup) -> Iterator[str]:
 
 
 def _may_be_late(listing: Listing, history: History) -> bool:
-    """A dashboard's last read is older while requests are waiting for a bad link."""
-    links = [link for link in history.bad_links if link.user == listing.user]
+    """A dashboard's last read is older while requests are waiting for a bad link, or after it was suspended."""
+    links = [link for link in (*history.bad_links, *history.suspensions) if link.user == listing.user]
     is_dashboard = listing.began == listing.ended
     return is_dashboard and any(link.began < listing.ended < link.ended + LISTING_S for link in links)
 
@@ -173,8 +189,10 @@ def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:
             blind_at[frame.user] = frame.at
         if frame.is_blind or any(link.user == frame.user for link in history.bad_links):
             continue
+        # A suspended console observes nothing, so its time to notice a failure starts when it resumes.
+        resumed = [each.ended for each in history.suspensions if each.user == frame.user and each.began < frame.at]
         for cause in failures:
-            visible_at = max(cause.began, blind_at.get(frame.user, 0.0))
+            visible_at = max(cause.began, blind_at.get(frame.user, 0.0), *resumed)
             is_due = frame.opened < cause.began and visible_at + NAMING_S < frame.at < cause.ended
             if is_due and cause.server not in frame.named:
                 yield f"{frame.user} was not told of {cause} at {frame.at:.1f}s"
@@ -231,6 +249,13 @@ CHECKERS: tuple[Callable[[History, Setup], Iterator[str]], ...] = (
     check_safe_faults_are_allowed,
     check_revert,
     check_expiry,
+    check_requested_reverts,
+    check_watchdog_is_replaced,
+    check_overdue_is_reported,
+    check_not_applied,
+    check_crashing_servers,
+    check_injections_finish,
+    check_faults_are_accepted,
     check_listings,
     check_causes,
     check_failures_are_named,

@@ -12,11 +12,13 @@ from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.sql.session import TidbSession
 
+from .history import CrashPeriod
 from .lab import SharedPlatform
 from .plan import Step
 
 LOST_WRITES_S = 3.0
 MAX_LOSS_ATTEMPTS = 10
+CRASH_DELAY_S = 1.0  # from a server's start until it crashes again
 
 
 class Failures:
@@ -33,6 +35,32 @@ class Failures:
         for repair in repairs:
             with contextlib.suppress(EngineRefusalError):  # A revert or another failure was first.
                 repair()
+
+    async def crash_after_start(self, step: Step) -> None:
+        """Crash a server after each start. At the end, an operator fixes it and starts it."""
+        world = self._world
+        container = world.find_container(step.words[0])
+        period = CrashPeriod(container.service, world.now, world.now + step.seconds)
+        self._truth.history.crash_periods.append(period)
+        started_at = container.started_at
+        repairs = []
+
+        def crash() -> None:
+            if container.alive and world.now < period.ended:
+                repairs.append(self._crash(container))
+
+        def notice_start() -> None:
+            nonlocal started_at
+            if container.started_at != started_at and world.now < period.ended:
+                started_at = container.started_at
+                period.starts += 1
+                world.kernel.call_later(CRASH_DELAY_S, crash)
+
+        world.kernel.refreshers.append(notice_start)
+        await asyncio.sleep(step.seconds)
+        if repairs:
+            with contextlib.suppress(EngineRefusalError):  # A revert was first.
+                repairs[-1]()
 
     async def lose_timers(self, _step: Step) -> None:
         self._platform.lose_timers()

@@ -20,6 +20,9 @@ class Request:
     is_secret: bool = False
     refusal: str = ""
     ids: tuple[str, ...] = ()  # of its injections
+    called: float = math.inf  # when its first platform call was sent
+    answered: float = math.inf  # when the user got the result
+    is_probe: bool = False  # It tests whether the healed lab accepts faults.
 
 
 @dataclass(eq=False)
@@ -48,15 +51,66 @@ class QuorumLoss:
     at: float
     group: str
     voters: frozenset[str]
+    ended: float = math.inf
 
 
 @dataclass
 class Span:
-    """A time in which a user's link had a problem, or in which none of that user's processes was running."""
+    """A period that concerns one user, such as a link problem."""
 
     user: str
     began: float
     ended: float = math.inf
+
+
+@dataclass
+class WatchdogLoss:
+    """A step has taken a user's watchdog away. A watchdog that exits on its own is not a loss."""
+
+    user: str
+    signal: str  # KILL, STOP or TERM
+    began: float
+    resumed: float = math.inf
+
+
+@dataclass
+class RevertRequest:
+    """A use of the kill switch or of `revert`."""
+
+    user: str
+    at: float
+    ids: tuple[str, ...] = ()  # empty for all of the user's faults
+    exited: float = math.inf  # when the command exited, unless it was killed
+
+
+@dataclass
+class CrashPeriod:
+    """A period in which a server crashed after each start."""
+
+    server: str
+    began: float
+    ended: float
+    starts: int = 0
+
+
+@dataclass
+class Probe:
+    """An `inject` on the healed lab."""
+
+    user: str
+    at: float
+    errors: str  # its stderr, or empty if it succeeded
+    marker: str = ""  # the injection ID that its refusal names, if the simulation has tried again
+    is_forgotten: bool = False  # The simulation has run the `--forget` command that the refusal printed.
+
+
+@dataclass
+class Leftover:
+    """An injection that its owner's journal still listed as unfinished after the lab had healed."""
+
+    user: str
+    at: float
+    description: str
 
 
 @dataclass
@@ -140,15 +194,27 @@ class History:
     slow_evictions: dict[str, float] = field(default_factory=dict)  # when PD first evicted each store on its own
     bad_links: list[Span] = field(default_factory=list)
     power_offs: list[Span] = field(default_factory=list)
+    watchdogs: list[Span] = field(default_factory=list)  # the lifetime of each
+    watchdog_losses: list[WatchdogLoss] = field(default_factory=list)
+    sessions: list[Span] = field(default_factory=list)  # of dashboards, `inject --watch` and `cluster test`
+    suspensions: list[Span] = field(default_factory=list)  # of a user's consoles and commands
+    slow_releases: list[Span] = field(default_factory=list)  # of a watchdog's lease
+    request_cuts: list[Span] = field(default_factory=list)  # the bad links that began at a chosen request
+    crash_periods: list[CrashPeriod] = field(default_factory=list)
+    markers: dict[str, Span] = field(default_factory=dict)  # the owner and first write, by injection ID
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
     app_requests: list[ClientRequest] = field(default_factory=list)  # as TiDB ran them, even after a client timeout
     slowdowns: list[float] = field(default_factory=list)  # seconds in which host noise took half of the capacity
     proxy_refusals: list[float] = field(default_factory=list)  # when it had no backend, although a TiDB was serving
+    killed_reverts: int = 0
     has_lost_writes: bool = False
     lost_write_reads: list[float] = field(default_factory=list)  # when the data check read a key that had lost a write
     ended: float = 0.0
     # The console's output
     requests: list[Request] = field(default_factory=list)
+    revert_requests: list[RevertRequest] = field(default_factory=list)
+    probes: list[Probe] = field(default_factory=list)
+    leftovers: list[Leftover] = field(default_factory=list)
     commands: list[Command] = field(default_factory=list)
     listings: list[Listing] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)

@@ -15,6 +15,7 @@ import os
 import pwd
 import queue
 import random
+import signal
 import sys
 import threading
 import time
@@ -22,7 +23,6 @@ import uuid
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import SimpleNamespace
 
 from console.cli import common
 from console.cli.main import cli
@@ -35,6 +35,7 @@ from console.sim.physics.world import World
 from console.storage import leases
 from console.util.virtual_time import VirtualLoop
 
+from .history import History, Span
 from .link import Link
 
 PROCESS: contextvars.ContextVar[Process | None] = contextvars.ContextVar("process", default=None)
@@ -56,8 +57,23 @@ class Process:
     pid: int
     started: float
     is_alive: bool = True
+    returncode: int | None = None
+    command: str = ""  # the `chaos-console` subcommand that it is running
+    suspensions: int = 0  # the steps that are keeping it suspended
+    held_handles: list[asyncio.Handle] = field(default_factory=list)  # They run when it resumes.
+    signal_handlers: dict[int, Callable[[], object]] = field(default_factory=dict)
+    spans: list[Span] = field(default_factory=list)  # They end with the process, at the latest.
     output: io.StringIO = field(default_factory=io.StringIO)
     errors: io.StringIO = field(default_factory=io.StringIO)
+
+    def poll(self) -> int | None:
+        """Return the exit code, like `Popen.poll`."""
+        return self.returncode
+
+    def build_context(self) -> contextvars.Context:
+        context = contextvars.Context()
+        context.run(PROCESS.set, self)
+        return context
 
 
 class WorldLoop(VirtualLoop):
@@ -89,9 +105,10 @@ class _ProcessStream(io.TextIOBase):
 
 
 class Host:
-    """Starts and kills processes. A killed process runs no further code, not even a `finally` block."""
+    """Starts, suspends and kills processes. A killed process runs no further code, not even a `finally` block."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, history: History) -> None:
+        self._history = history
         self.loop = WorldLoop(world)
         self.processes: dict[int, Process] = {}
         self._world = world
@@ -108,8 +125,6 @@ class Host:
     def start(self, user: User, name: str, work: Callable[[Process], Coroutine]) -> Process:
         process = Process(user, name, next(self._pids), self.loop.time())
         self.processes[process.pid] = process
-        context = contextvars.Context()
-        context.run(PROCESS.set, process)
 
         async def run() -> None:
             try:
@@ -117,10 +132,40 @@ class Host:
             except Exception:
                 logging.getLogger(__name__).exception("a %s of %s failed", name, user.name)
             finally:
-                process.is_alive = False
+                self._end(process, 0)
 
-        self.loop.create_task(run(), context=context)
+        self.loop.create_task(run(), context=process.build_context())
         return process
+
+    def kill(self, process: Process) -> None:
+        self._end(process, -signal.SIGKILL)
+
+    def terminate(self, process: Process) -> None:
+        if handler := process.signal_handlers.get(signal.SIGTERM):
+            self.loop.call_soon(handler, context=process.build_context())
+        else:
+            self._end(process, -signal.SIGTERM)
+
+    async def suspend(self, process: Process, seconds: float) -> None:
+        """Stop a process like SIGSTOP, and resume it later. Its timers that are due by then all fire at once."""
+        process.suspensions += 1
+        await asyncio.sleep(seconds)
+        process.suspensions -= 1
+        self.loop._ready.extend(process.held_handles)
+        process.held_handles.clear()
+
+    def open_span(self, process: Process, spans: list[Span]) -> None:
+        """Add a span that begins now and ends with the process."""
+        process.spans.append(Span(process.user.name, self.loop.time()))
+        spans.append(process.spans[-1])
+
+    def close_spans(self, process: Process) -> None:
+        while process.spans:
+            process.spans.pop().ended = self.loop.time()
+
+    def _end(self, process: Process, returncode: int) -> None:
+        process.is_alive, process.returncode = False, returncode
+        self.close_spans(process)
 
     def list_running(self, user: User | None = None) -> list[Process]:
         return [each for each in self.processes.values() if each.is_alive and user in (None, each.user)]
@@ -131,6 +176,7 @@ class Host:
         A command is blocking code that calls `asyncio.run`. It gets a thread, which takes turns with the event loop.
         """
         requests, replies = queue.SimpleQueue(), queue.SimpleQueue()
+        PROCESS.get().command = words[0]
 
         def run() -> None:
             self._command.queues = requests, replies
@@ -177,6 +223,9 @@ class Host:
             if process is not None and not process.is_alive:
                 self._dead_handles.append(handle)
                 return
+            if process is not None and process.suspensions:
+                process.held_handles.append(handle)
+                return
             if process is not None and process is not self._current:
                 self._current = process
                 os.environ["CHAOS_CONSOLE_HOME"] = str(process.user.home)
@@ -185,15 +234,27 @@ class Host:
         asyncio.Handle._run = run_in_process
         os.getpid = lambda: getattr(PROCESS.get(), "pid", 1)
         pwd.getpwuid = lambda _: pwd.struct_passwd((PROCESS.get().user.name, "", 0, 0, "", "/nonexistent", ""))
-        leases.is_process_running = lambda pid: self.processes[pid].is_alive
-        leases.read_process_stat = lambda _: ("R", "")
+        _replace_everywhere(leases.is_process_running, lambda pid: self.processes[pid].is_alive)
+        _replace_everywhere(leases.read_process_stat, self._read_process_stat)
+        self.loop.add_signal_handler = self._add_signal_handler
+        self.loop.remove_signal_handler = lambda number: bool(PROCESS.get().signal_handlers.pop(number, None))
         leases.read_boot_id.__code__ = (lambda: "boot").__code__  # Many modules have imported it.
-        watchdog.spawn_watchdog = self._spawn_watchdog
+        _replace_everywhere(watchdog.spawn_watchdog, self._spawn_watchdog)
         watchdog_process.keep_watchdog_ready = lambda _: contextlib.nullcontext()
 
-    def _spawn_watchdog(self, *arguments) -> SimpleNamespace:
-        self.start(PROCESS.get().user, "watchdog", lambda _: watchdog._run_process(*arguments))
-        return SimpleNamespace(poll=lambda: None, returncode=None)
+    def _read_process_stat(self, pid: int) -> tuple[str, str]:
+        process = self.processes.get(pid)
+        if process is None or not process.is_alive:
+            return "", ""
+        return "T" if process.suspensions else "R", ""
+
+    def _add_signal_handler(self, number: int, callback: Callable, *arguments) -> None:
+        PROCESS.get().signal_handlers[number] = lambda: callback(*arguments)
+
+    def _spawn_watchdog(self, *arguments) -> Process:
+        process = self.start(PROCESS.get().user, "watchdog", lambda _: watchdog._run_process(*arguments))
+        self.open_span(process, self._history.watchdogs)
+        return process
 
     def _install_commands(self) -> None:
         sys.stdout, sys.stderr = _ProcessStream("output"), _ProcessStream("errors")
@@ -202,3 +263,11 @@ class Host:
         offline_check.list_nearby_addresses = list
         lab_opening.require_unchanged_source = lambda: None
         factory._start_recording = lambda *_: (None, "")
+
+
+def _replace_everywhere(function: Callable, replacement: Callable) -> None:
+    """Replace a function in its module, and in every console module that has imported it by name."""
+    name = function.__name__
+    for module_name, module in list(sys.modules.items()):
+        if module_name.startswith("console.") and vars(module).get(name) is function:
+            setattr(module, name, replacement)

@@ -126,7 +126,9 @@ class SharedLab(Lab):
 
     async def read(self, query: Callable[[], object]):
         async with _time_out(CALL_TIMEOUT_S):
+            note_arrival = self.link.note_request("read")
             await self.link.cross()
+            note_arrival()
             result = query()
             await self.link.cross()
             return result
@@ -137,6 +139,7 @@ class SharedLab(Lab):
         async def deliver() -> EngineRefusalError | None:
             if not await self.link.send_call(lambda: self.world.now > deadline):
                 return None
+            note_arrival()
             refusal = None
             try:
                 if (operation := action()) is not None:
@@ -148,6 +151,9 @@ class SharedLab(Lab):
             await self.link.cross()
             return refusal
 
+        if (request := REQUEST.get()) is not None:
+            request.called = min(request.called, self.world.now)
+        note_arrival = self.link.note_request("call")
         deadline = self.world.now + timeout_s
         context = contextvars.copy_context()
         context.run(PROCESS.set, None)

@@ -27,10 +27,12 @@ from console.sim.wire.tidb import TidbStatusPort
 from console.sim.wire.tikv.server import StatusPort
 from console.util.http import http_connection
 
+from .history import History, Span
 from .host import PROCESS
 
 ROUND_TRIP_S = 0.001
 CLOSING_STATES = (PortState.REFUSED, PortState.RESET)
+MARKER_REQUEST_TYPES = {"/v3/kv/put": "marker-write", "/v3/kv/deleterange": "marker-delete"}
 RELEASED_MARKER_KEYS = (
     *("id", "kind", "target", "instance", "lab", "owner", "folder"),
     *("began", "expires", "resources", "limits", "revision"),
@@ -40,8 +42,9 @@ RELEASED_MARKER_KEYS = (
 class Network:
     """Serves every container port at the container's address, and at a published port on 127.0.0.1."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, history: History) -> None:
         self.world = world
+        self.history = history
         self.rng = world.kernel.chance("links")
         self.transports: dict[_Transport, None] = {}
         self._ports: dict[tuple[str, int], tuple[SimContainer, int, bool]] = {}
@@ -161,7 +164,15 @@ class _Transport(asyncio.Transport):
     async def _serve(self, request: WireRequest) -> None:
         network = self._network
         world = network.world
+        request_type = MARKER_REQUEST_TYPES.get(request.path, "pd")
+        is_pd = isinstance(self._container.process, PdMember)
+        note_arrival = self.link.note_request(request_type) if is_pd else lambda: None
         link_resent = await self.link.cross()
+        note_arrival()
+        if request_type == "marker-write":
+            network.history.markers.setdefault(
+                _read_marker(request.body)["id"], Span(self._process.user.name, world.now)
+            )
         path = world.fabric.find_path(None, self._container, self._port)
         await asyncio.sleep(ROUND_TRIP_S + draw_wire_delay(path, network.rng))
         await network.wait_until(lambda: self.read_state() is PortState.OPEN)
@@ -188,8 +199,12 @@ def _parse_request(data: bytes, *, is_old: bool) -> WireRequest:
     return WireRequest(method, url.path, parse_qs(url.query), headers, body)
 
 
+def _read_marker(body: bytes) -> dict:
+    return json.loads(base64.b64decode(json.loads(body)["value"]))
+
+
 def _downgrade_marker(body: bytes) -> bytes:
     request = json.loads(body)
-    marker = json.loads(base64.b64decode(request["value"]))
+    marker = _read_marker(body)
     value = json.dumps({key: marker[key] for key in RELEASED_MARKER_KEYS}).encode()
     return json.dumps({**request, "value": base64.b64encode(value).decode()}).encode()

@@ -92,6 +92,13 @@ class Plan:
 
 
 def generate_plan(seed: int) -> Plan:
+    from .mishaps import add_mishap  # It imports this module.
+
+    return add_mishap(generate_base_plan(seed), Random(f"mishap {seed}"))
+
+
+def generate_base_plan(seed: int) -> Plan:
+    """Return a seed's plan without a mishap. Tests pin seeds, so changing the order of these draws voids them."""
     rng = Random(seed)
     users = USERS[: rng.choice((1, 2, 2, 3))]
     setup = _generate_setup(seed, rng, users)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+import math
 import os
 import traceback
 from pathlib import Path
@@ -15,6 +16,7 @@ from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from console.sim.physics.sql.layer import SQL_ENDPOINT
 from console.sim.physics.world import World
 
+from .acceptance import Acceptance
 from .clients import AppClients, install_console_clients
 from .failures import Failures
 from .history import History
@@ -22,14 +24,20 @@ from .host import Host, User
 from .invariants import check_healed, check_invariants
 from .lab import SharedPlatform
 from .link import Link
+from .link_steps import LinkSteps
 from .network import Network
 from .plan import WARM_UP_S, Plan, Setup, Step
+from .process_steps import ProcessSteps
 from .sql_outages import SqlOutages
 from .truth import Truth
 from .users import Users
 from .verdicts import time_requests
 
 MAX_WAIT_S = 1200.0  # for the last console or watchdog to exit
+# For the watchdog to close everything: a retry within 60s, 120s for an unanswered call, a grace period of 30s, another
+# retry, and its verification.
+SETTLING_S = 300.0
+LONG_WAIT_S = 60.0
 HEALING_S = 150.0
 HEALING_SAMPLE = 4  # Only every fourth seed waits for that, because it tests the simulator and not the console.
 
@@ -41,8 +49,8 @@ def simulate(plan: Plan, folder: Path) -> History:
     if plan.setup.traffic == "idle" and not plan.setup.tidb:
         world.calls.remove(world.load.container, force=True)
     world.advance(WARM_UP_S)
-    host = Host(world)
-    Network(world).install(host.loop)
+    host = Host(world, history)
+    Network(world, history).install(host.loop)
     host.install()
     platform = SharedPlatform(Truth(world, history))
     platform.install()
@@ -68,24 +76,33 @@ class _Simulation:
         self._failures = Failures(platform)
         self._sql_outages = SqlOutages(self._world, self._history)
         self._actions = Users(host, self._history)
+        self._link_steps = LinkSteps(host.loop, self._history)
+        self._process_steps = ProcessSteps(host, self._history, self._actions)
+        self._is_sampled = plan.setup.seed % HEALING_SAMPLE == 0
         self._users = {}
         for name in sorted({step.user for step in plan.steps} - {""}):
             link = Link(self._world.kernel.chance(name))
             is_remote, is_old = name in plan.setup.remote_users, name in plan.setup.old_users
             self._users[name] = User(name, folder / name, link, is_remote, is_old)
+        link = Link(self._world.kernel.chance("newcomer"))
+        newcomer = User("newcomer", folder / "newcomer", link, is_remote=False, is_old=False)
+        self._acceptance = Acceptance(plan, host, platform.truth, [newcomer, *self._users.values()])
 
     async def run(self) -> None:
         self._actions.record_requests()
+        self._process_steps.install()
         clients = asyncio.create_task(self._run_clients())
         await asyncio.gather(*map(self._run_step, self._plan.steps))
-        await self._wait_for_processes()
+        await self._settle()
         clients.cancel()
+        if self._should_probe():
+            await self._acceptance.run(self._settle)
+        await self._wait_for_processes()
 
         for user in self._users.values():
             await self._actions.revert(user, Step(self._world.now, user.name, "revert"))
             await self._wait_for_processes()
-        is_sampled = self._plan.setup.seed % HEALING_SAMPLE == 0
-        if is_sampled and all(cause.ended < self._world.now for cause in self._history.causes):
+        if self._is_sampled and all(cause.ended < self._world.now for cause in self._history.causes):
             await asyncio.sleep(HEALING_S)
             check_healed(self._world)
 
@@ -93,19 +110,51 @@ class _Simulation:
         await asyncio.sleep(step.at - WARM_UP_S)
         action = step.action.replace("-", "_")
         if step.user:
-            await getattr(self._actions, action)(self._users[step.user], step)
+            owner = next(
+                each for each in (self._actions, self._link_steps, self._process_steps) if hasattr(each, action)
+            )
+            await getattr(owner, action)(self._users[step.user], step)
         elif action == "sql_outage":
             await self._sql_outages.run(step)
         else:
             await getattr(self._failures, action)(step)
         check_invariants(self._world)
 
+    def _should_probe(self) -> bool:
+        history = self._history
+        mishaps = (history.bad_links, history.watchdog_losses, history.suspensions, history.crash_periods)
+        return bool(history.requests) and (self._is_sampled or any(mishaps))
+
+    async def _settle(self) -> None:
+        """Wait until the links are up, and every process has exited or has had the time to finish its work."""
+        steps_ended = self._world.now
+        while self._host.list_running() or self._world.now < self._find_link_recovery():
+            recovered = [cause.recovered for cause in self._history.causes if cause.recovered < math.inf]
+            expiries = [each.asked + each.duration_s for each in self._history.requests]
+            quiet_s = self._world.now - max(steps_ended, self._find_link_recovery(), *recovered, *expiries)
+            if quiet_s > (MAX_WAIT_S if self._has_console() else SETTLING_S):
+                break
+            await self._wait_a_moment()
+        for user in self._users.values():  # A trigger that is still waiting must not disturb the checks that follow.
+            user.link.trigger = user.link.on_next_call = None
+        self._process_steps.cancel_triggers()
+
     async def _wait_for_processes(self) -> None:
+        """Wait until every process has exited. Only a watchdog with an unfinished injection may stay."""
         deadline = self._world.now + MAX_WAIT_S
-        while running := self._host.list_running():
-            assert self._world.now < deadline, f"a {running[0].name} of {running[0].user.name} never exited"
-            await asyncio.sleep(2)
-            check_invariants(self._world)
+        while self._host.list_running() and self._world.now < deadline:
+            await self._wait_a_moment()
+        for process in self._host.list_running():
+            has_work = process.name == "watchdog" and await self._acceptance.list_unfinished(process.user)
+            assert has_work, f"a {process.name} of {process.user.name} never exited"
+
+    async def _wait_a_moment(self) -> None:
+        is_long_cut = self._find_link_recovery() - self._world.now > LONG_WAIT_S
+        await asyncio.sleep(LONG_WAIT_S if is_long_cut else 2)
+        check_invariants(self._world)
+
+    def _find_link_recovery(self) -> float:
+        return max((link.ended for link in self._history.bad_links), default=0.0)
 
     def _has_console(self) -> bool:
         return any(process.name == "console" for process in self._host.list_running())

@@ -128,6 +128,9 @@ class Truth:
         for group, voters in lost_groups.items():
             if group not in self._groups_without_quorum:
                 self.history.quorum_losses.append(QuorumLoss(now, group, voters))
+        for loss in self.history.quorum_losses:
+            if loss.group not in lost_groups:
+                loss.ended = min(loss.ended, now)
         self._groups_without_quorum = set(lost_groups)
         if self.world.pd.serving_leader is not self._pd_leader:
             self._pd_leader = self.world.pd.serving_leader

@@ -1,4 +1,4 @@
-"""What users do: run commands, keep a dashboard open, and lose their console, link or machine."""
+"""What users do: run commands, and keep a dashboard open."""
 
 from __future__ import annotations
 
@@ -17,14 +17,16 @@ from console.session.live import Session
 from console.util.structs import replace
 
 from .frames import read_frame
-from .history import Command, History, Listing, Request, Span, Statement
+from .history import Command, History, Listing, Request, RevertRequest, Statement
 from .host import PROCESS, Host, Process, User
 from .lab import REQUEST
 from .plan import Step
 
 FRAME_S = 1.0
+STARTUP_S = 0.05  # A command that is killed or suspended within this time has not asked for anything yet.
 CONFIDENT_FROM = 0.6  # Below this, a headline starts with "Most likely".
 ASKED_KIND = contextvars.ContextVar("asked kind", default="")
+IS_PROBE = contextvars.ContextVar("is probe", default=False)
 
 
 class Users:
@@ -35,6 +37,7 @@ class Users:
         self._history = history
         self._now = host.loop.time
         self._dashboards: dict[str, tuple[Process, asyncio.Queue[Step]]] = {}
+        self._sessions: dict[Process, Session] = {}  # of the dashboards that have started
 
     def record_requests(self) -> None:
         """Record every request that reaches the guard, and let the platform see which one it is applying."""
@@ -50,10 +53,12 @@ class Users:
                 console_started=process.started,
                 allows_quorum_loss=asked.allow_quorum_loss,
                 is_secret=ASKED_KIND.get() == "game-master" and not process.user.is_old,
+                is_probe=IS_PROBE.get(),
             )
             self._history.requests.append(request)
             REQUEST.set(request)
             result = await inject(actor, asked, *args, **kwargs)
+            request.answered = self._now()
             if isinstance(result, Refusal):
                 request.refusal = f"{result.code}: {result.reason}"
             else:
@@ -75,7 +80,7 @@ class Users:
 
     async def revert(self, user: User, step: Step) -> None:
         async def revert_and_arm(process: Process) -> None:
-            await self._run(process, "revert", *step.words)
+            await self._run_revert(process, *step.words)
             await self._host.run_command("arm", "checked")
 
         self._start(user, revert_and_arm)
@@ -83,7 +88,20 @@ class Users:
     async def revert_last(self, user: User, _step: Step) -> None:
         requests = [each for each in self._history.requests if each.user == user.name and each.ids]
         if requests:
-            self._start(user, lambda process: self._run(process, "revert", requests[-1].ids[0]))
+            self._start(user, lambda process: self._run_revert(process, requests[-1].ids[0]))
+
+    async def kill_switch(self, user: User, step: Step) -> None:
+        """Press the kill switch in the user's dashboard, or else run `revert`."""
+        process = self._dashboards[user.name][0] if self._has_dashboard(user) else None
+        if (session := self._sessions.get(process)) is None:
+            await self.revert(user, step)
+            return
+
+        async def press() -> None:
+            self._history.revert_requests.append(RevertRequest(user.name, self._now()))
+            await session.operations.revert_all("the kill switch")
+
+        self._host.loop.call_soon(lambda: session.start_task("kill switch", press()), context=process.build_context())
 
     async def look(self, user: User, step: Step) -> None:
         async def list_faults(process: Process) -> None:
@@ -107,38 +125,6 @@ class Users:
             process = self._start(user, lambda _: self._run_dashboard(user, steps, step))
             self._dashboards[user.name] = process, steps
 
-    async def link(self, user: User, step: Step) -> None:
-        self._begin_link_problem(user, step.words[0], step.seconds)
-        await asyncio.sleep(step.seconds)
-
-    async def cut_next_call(self, user: User, step: Step) -> None:
-        def cut_link() -> float:
-            self._begin_link_problem(user, "cut", step.seconds)
-            return 0.0
-
-        user.link.on_next_call = cut_link
-
-    async def delay_next_call(self, user: User, step: Step) -> None:
-        def hold_call() -> float:
-            self._history.bad_links.append(Span(user.name, self._now(), self._now() + step.seconds))
-            return step.seconds
-
-        user.link.on_next_call = hold_call
-
-    async def crash(self, user: User, _step: Step) -> None:
-        for process in self._host.list_running(user):
-            process.is_alive = process.name == "watchdog"
-
-    async def power_off(self, user: User, _step: Step) -> None:
-        self._history.power_offs.append(Span(user.name, self._now(), self._now()))
-        for process in self._host.list_running(user):
-            process.is_alive = False
-
-    def _begin_link_problem(self, user: User, problem: str, seconds: float) -> None:
-        self._history.bad_links.append(Span(user.name, self._now(), self._now() + seconds))
-        user.link.problems.append(problem)
-        self._host.loop.call_later(seconds, user.link.problems.remove, problem, context=contextvars.Context())
-
     def _has_dashboard(self, user: User) -> bool:
         return user.name in self._dashboards and self._dashboards[user.name][0].is_alive
 
@@ -153,12 +139,27 @@ class Users:
         self._history.commands.append(command)
         return command
 
+    async def _run_revert(self, process: Process, *words: str) -> None:
+        ids = tuple(word for word in words if not word.startswith("--"))
+        request = RevertRequest(process.user.name, self._now(), ids)
+
+        def record_request() -> None:
+            if not any(each is request for each in self._history.revert_requests):
+                request.at = self._now()
+                self._history.revert_requests.append(request)
+
+        self._host.loop.call_later(STARTUP_S, record_request)
+        await self._run(process, "revert", *words)
+        record_request()
+        request.exited = self._now()
+
     async def _run_dashboard(self, user: User, steps: asyncio.Queue[Step], step: Step) -> None:
         try:
             session = await open_session(replace(build_options(), seed=PROCESS.get().pid))
         except OpenError:
             return
         await session.start()
+        self._sessions[PROCESS.get()] = session
         session.start_task("keys", self._inject_from_dashboard(session, steps))
         session.relax_polling(step.words == ("idle",))
         opened = self._now()
@@ -172,6 +173,7 @@ class Users:
             self._history.statements += new_statements
             self._history.listings.append(self._read_listing(user, view))
             self._history.frames.append(read_frame(user.name, opened, self._now(), view))
+        del self._sessions[PROCESS.get()]
         await session.close("the user quit")
 
     async def _inject_from_dashboard(self, session: Session, steps: asyncio.Queue[Step]) -> None:
