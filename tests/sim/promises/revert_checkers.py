@@ -25,13 +25,13 @@ def check_requested_reverts(history: History, _setup: Setup) -> Iterator[str]:
     for cause in history.causes:
         if cause.request is None:
             continue
-        for requested in _list_revert_times(history, cause.request):
-            deadline = _find_revert_deadline(history, cause, requested)
-            if min(cause.ended, history.ended) > deadline:
-                yield (
-                    f"the revert of {cause} was requested at {requested:.1f}s and due by {deadline:.1f}s,"
-                    f" but the fault lasted until {cause.ended:.1f}s"
-                )
+        requested = _find_first_revert_request(history, cause.request)
+        deadline = _find_revert_deadline(history, cause, requested)
+        if min(cause.ended, history.ended) > deadline:
+            yield (
+                f"the revert of {cause} was requested at {requested:.1f}s and due by {deadline:.1f}s,"
+                f" but the fault lasted until {cause.ended:.1f}s"
+            )
 
 
 def _find_expiry(request: Request) -> float:
@@ -39,12 +39,12 @@ def _find_expiry(request: Request) -> float:
     return request.called + request.duration_s
 
 
-def _list_revert_times(history: History, request: Request) -> list[float]:
+def _find_first_revert_request(history: History, request: Request) -> float:
     times = [each.at for each in history.revert_requests if is_covered(request, each)]
     for loss in history.watchdog_losses:
         if loss.signal == "TERM" and loss.user == request.user and request.called < loss.began:
             times.append(loss.began)
-    return sorted([*times, _find_expiry(request)])
+    return min([*times, _find_expiry(request)])
 
 
 def _find_revert_deadline(history: History, cause: Cause, requested: float) -> float:
