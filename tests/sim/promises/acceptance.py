@@ -18,7 +18,7 @@ from .users import IS_PROBE
 STABLE_S = 15.0  # PD has had a heartbeat from every store after this time.
 MAX_HEALING_S = 300.0
 MAX_REMEDIES = 6  # A refusal names one marker, and a plan can leave several.
-MARKER_ID = re.compile(r"chaos-console revert (\w[\w-]*)")
+REMEDY_ID = re.compile(r"chaos-console revert (\w[\w-]*)")
 
 
 class Acceptance:
@@ -42,17 +42,34 @@ class Acceptance:
         for user in (newcomer, *owners):
             if not await self._wait_until_healed():
                 return
-            for description in await self.list_unfinished(user) if user in owners else ():
-                self._history.leftovers.append(Leftover(user.name, self._world.now, description))
+            if user is not newcomer:
+                await self._handle_leftovers(user)
             await self._probe(user)
             await settle()
 
-    async def list_unfinished(self, user: User) -> list[str]:
-        """Describe the unfinished injections in a user's own journal."""
+    async def list_unfinished(self, user: User) -> list[dict]:
+        """Return the unfinished injections in a user's own journal."""
+        rows, _ = await self._list_injections(user)
+        return rows
+
+    async def _list_injections(self, user: User) -> tuple[list[dict], str]:
         process, _ = await self._run_command(user, "injections", "--json")
         rows = json.loads(process.output.getvalue() or "[]")
         own_rows = [row for row in rows if row["containers"]]  # Only the owner's journal has them.
-        return [f"{row['kind']} on {row['target']} ({row['state']}: {row['note']})" for row in own_rows]
+        return own_rows, process.errors.getvalue()
+
+    async def _handle_leftovers(self, user: User) -> None:
+        """Record the unfinished injections, and revert those for which `injections` prints that remedy.
+
+        This hides nothing, because a leftover is a violation unless a step has removed the owner's watchdog.
+        """
+        rows, warnings = await self._list_injections(user)
+        for row in rows:
+            description = f"{row['kind']} on {row['target']} ({row['state']}: {row['note']})"
+            self._history.leftovers.append(Leftover(user.name, self._world.now, description))
+        for row in rows:
+            if row["id"] in REMEDY_ID.findall(warnings):
+                await self._run_command(user, "revert", row["id"])
 
     async def _wait_until_healed(self) -> bool:
         world = self._world
@@ -69,7 +86,7 @@ class Acceptance:
         await self._run_command(user, "arm", "checked")
         probe = await self._inject(user)
         for _ in range(MAX_REMEDIES):
-            if not (match := MARKER_ID.search(probe.errors)):
+            if not (match := REMEDY_ID.search(probe.errors)):
                 return
             probe.marker = match[1]
             # A refusal offers `--forget` only after the fault has expired.
