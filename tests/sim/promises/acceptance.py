@@ -42,8 +42,8 @@ class Acceptance:
         for user in (newcomer, *owners):
             if not await self._wait_until_healed():
                 return
-            if user is not newcomer:
-                await self._handle_leftovers(user)
+            if user is not newcomer and await self._handle_leftovers(user):
+                await settle()  # The revert may leave a watchdog that waits for an unanswered call.
             await self._probe(user)
             await settle()
 
@@ -58,18 +58,20 @@ class Acceptance:
         own_rows = [row for row in rows if row["containers"]]  # Only the owner's journal has them.
         return own_rows, process.errors.getvalue()
 
-    async def _handle_leftovers(self, user: User) -> None:
+    async def _handle_leftovers(self, user: User) -> bool:
         """Record the unfinished injections, and revert those for which `injections` prints that remedy.
 
-        This hides nothing, because a leftover is a violation unless a step has removed the owner's watchdog.
+        Returns whether it reverted any. This hides nothing, because a leftover is a violation unless a step has removed
+        the owner's watchdog.
         """
         rows, warnings = await self._list_injections(user)
         for row in rows:
-            description = f"{row['kind']} on {row['target']} ({row['state']}: {row['note']})"
+            description = f"{row['kind']} on {row['target']} ({row['state']}: {row['note'][:200]})"
             self._history.leftovers.append(Leftover(user.name, self._world.now, description))
-        for row in rows:
-            if row["id"] in REMEDY_ID.findall(warnings):
-                await self._run_command(user, "revert", row["id"])
+        ids = [row["id"] for row in rows if row["id"] in REMEDY_ID.findall(warnings)]
+        for injection_id in ids:
+            await self._run_command(user, "revert", injection_id)
+        return bool(ids)
 
     async def _wait_until_healed(self) -> bool:
         world = self._world
