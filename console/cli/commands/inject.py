@@ -289,6 +289,7 @@ async def _inject_without_session(options: Options, request: InjectionRequest, d
     try:
         async with open_one_shot_injector(options) as injector:
             injector.actor.lab.wait_listeners.append(print_wait)
+            await injector.actor.replace_watchdog()
             if not dry_run:
                 injector.actor.prepare_injection(request.kind)
             await _require_observed(injector)

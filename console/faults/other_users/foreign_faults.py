@@ -287,6 +287,8 @@ def _describe_marker(lab: Lab | None, marker: Marker) -> ForeignFault:
         remedy = f"as that user, run `{command}`"
         if is_overdue:
             remedy += f", or revert it manually and run `{forget_command}`"
+        if is_overdue and not marker.is_answered:
+            remedy += " once their host is off or their link has been up for 2m, because their call may still arrive"
     expiry = f"{'overdue since' if is_overdue else 'expires'} {format_utc(marker.expires)}"
     origin = f"injected by {owner}, {expiry}"
     return ForeignFault(

@@ -38,6 +38,7 @@ MAX_WAIT_S = 1200.0  # for the last console or watchdog to exit
 # retry, and its verification.
 SETTLING_S = 300.0
 LONG_WAIT_S = 60.0
+OVERDUE_S = 50.0  # more than `check_expiry` allows, including the grace period of a shutdown
 HEALING_S = 150.0
 HEALING_SAMPLE = 4  # Only every fourth seed waits for that, because it tests the simulator and not the console.
 
@@ -128,7 +129,9 @@ class _Simulation:
     async def _settle(self) -> None:
         """Wait until the links are up, and every process has exited or has had the time to finish its work."""
         steps_ended = self._world.now
-        while self._host.list_running() or self._world.now < self._find_link_recovery():
+        while self._host.list_running() or self._world.now < max(
+            self._find_link_recovery(), self._find_last_deadline()
+        ):
             recovered = [cause.recovered for cause in self._history.causes if cause.recovered < math.inf]
             expiries = [each.asked + each.duration_s for each in self._history.requests]
             quiet_s = self._world.now - max(steps_ended, self._find_link_recovery(), *recovered, *expiries)
@@ -138,6 +141,11 @@ class _Simulation:
         for user in self._users.values():  # A trigger that is still waiting must not disturb the checks that follow.
             user.link.trigger = user.link.on_next_call = None
         self._process_steps.cancel_triggers()
+
+    def _find_last_deadline(self) -> float:
+        """Return when every active fault is overdue. Before that, the cleanup would hide that nothing reverts it."""
+        active = [cause for cause in self._history.causes if cause.request and cause.ended == math.inf]
+        return max((cause.began + cause.request.duration_s + OVERDUE_S for cause in active), default=0.0)
 
     async def _wait_for_processes(self) -> None:
         """Wait until every process has exited. Only a watchdog with an unfinished injection may stay."""
