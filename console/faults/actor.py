@@ -160,7 +160,8 @@ class Actor(LabControl):
             if errors:
                 return await self._revert_failed_start(ids, errors[0])
             applied = tuple(self.registry[i] for i in ids)
-            await release_markers(self.lab, [each.id for each in applied if not each.state.live])  # one-shot faults
+            one_shot_ids = [each.id for each in applied if not each.state.live]
+            await own_markers.release(self.lab, self.journal, one_shot_ids)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CONFIRM_TIMEOUT_S):
                     await asyncio.gather(*(own_markers.confirm(self.lab, each) for each in applied if each.state.live))
@@ -189,7 +190,11 @@ class Actor(LabControl):
             return refusal
         if plan.markers and (refusal := await self._claim_targets(plan, read_cluster)) is not None:
             await self._withdraw(plan.injections)
-            await release_markers(self.lab, [marker.id for marker in plan.markers])
+            ids = [each.id for each in plan.injections]
+            if refusal.code is RefusalCode.CANNOT_CHECK:  # A write may still arrive, so the revert loop repeats this.
+                await release_markers(self.lab, ids)
+            else:
+                await own_markers.release(self.lab, self.journal, ids)
             return refusal
         return plan
 

@@ -43,7 +43,7 @@ class Watchdog:
     def __init__(self, lab: Lab, db: Database) -> None:
         self._lab = lab
         self._db = db
-        self._name = f"watchdog {os.getpid()}"
+        self._name = f"watchdog loop {os.getpid()}"
         self._can_write = True
         self.registry = Registry(Journal(db, lab.id))
         self.loop = loop.RevertLoop(lab, db, self.registry, AuditTrail(db, "watchdog"), DETACHED_OWNER)
@@ -125,11 +125,12 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
     process: WatchdogProcess | None = None
     log = database.with_name(LOG_NAME)
     while True:
-        current_watchdog = await find_holder(db, lab, WATCHDOG_LEASE)
-        if current_watchdog is not None and current_watchdog.on_duty:
-            return
-        if current_watchdog is not None and current_watchdog.alive:  # It is suspended, and exits when it resumes.
-            await release_lease(db, lab, WATCHDOG_LEASE, current_watchdog.name)
+        holder = await find_holder(db, lab, WATCHDOG_LEASE)
+        if holder is not None and holder.alive:
+            is_outdated = holder.name == f"watchdog {holder.pid}"  # Up to 0.11.0, it gives up on some reverts.
+            if holder.on_duty and not is_outdated:
+                return
+            await release_lease(db, lab, WATCHDOG_LEASE, holder.name)  # It exits once another holds the lease.
         if process is not None and process.poll():
             raise OSError(f"the watchdog exited with code {process.returncode}; see {log}")
         if time.monotonic() > deadline:

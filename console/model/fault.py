@@ -297,13 +297,17 @@ class Injection(Struct, frozen=True):
     undo: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
     note: str = ""
     verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
-    partial_count: int = 0  # how many of its reverts ended as PARTIAL
     called: float | None = None  # session time just before the engine call
     returned: float | None = None  # session time when the call returned
 
     def get_pending_seconds(self, boot: str, now: float) -> float:
         """Return for how long an unanswered inject call may still take effect, given the boot ID and boot clock."""
         return max(0.0, self.pending_until_boot - now) if self.boot == boot and self.state.live else 0.0
+
+    @property
+    def is_undo_accepted(self) -> bool:
+        """Whether only verification is left. Another undo could restart a crashing server, or end a newer fault."""
+        return bool(self.verified) and not self.pending_until_boot
 
     @property
     def component(self) -> str:

@@ -208,7 +208,10 @@ class Database:
     @property
     def is_deleted(self) -> bool:
         """Whether the file was deleted or replaced after it was opened. This connection still works."""
-        return self._inode is not None and _read_inode(self.path) != self._inode
+        try:
+            return self._inode is not None and self.path.stat().st_ino != self._inode
+        except OSError as error:
+            return isinstance(error, FileNotFoundError)
 
     async def attach(self) -> bool:
         """Try to reopen the file if this is an in-memory copy. Returns whether the file is now open.

@@ -39,10 +39,6 @@ _PLAIN_COLUMNS = (
 _FIELD_BY_COLUMN = {**{name: name for name in _PLAIN_COLUMNS}, "lands_boot": "pending_until_boot"}
 ENDED_CONDITION = "state IN ('reverted', 'gone-with-target', 'forgotten')"
 LIVE_CONDITION = f"NOT {ENDED_CONDITION}"  # InjectionState.live, as SQL
-_SELECT = (
-    "SELECT *, (SELECT COUNT(*) FROM steps WHERE injection=id AND steps.state='partial') AS partial_count"
-    " FROM injections WHERE lab=?"
-)
 
 
 class Damage(Struct, frozen=True):
@@ -236,9 +232,7 @@ class Journal:
         except ConcurrentUpdateError:
             raise
         except StorageError:
-            partial_count = injection.partial_count + (event.after is InjectionState.PARTIAL)
-            injection = replace(injection, state=event.after, note=note, partial_count=partial_count, **changes)
-            self._unwritten[injection.id] = injection
+            self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)
             raise
 
     @property
@@ -254,7 +248,7 @@ class Journal:
         """Retry writing the pending revert results. Raises StorageError if that still fails."""
         for injection in list(self._unwritten.values()):
             try:
-                fields = ("state", "note", "pending_until_boot")
+                fields = ("state", "note", "pending_until_boot", "verified")
                 await self._write_change(injection, injection.note, fields, require_live=injection.state.live)
             except ConcurrentUpdateError:  # Another process has ended it.
                 self._unwritten.pop(injection.id, None)
@@ -278,7 +272,8 @@ class Journal:
         return injections[0] if injections else None
 
     async def _read_injections(self, clauses: str, *values: Any) -> list[Injection]:
-        rows = await self._db.fetch_rows(f"{_SELECT} {clauses}", (self.lab, *values))
+        sql = f"SELECT * FROM injections WHERE lab=? {clauses}"  # noqa: S608 - clauses of our own
+        rows = await self._db.fetch_rows(sql, (self.lab, *values))
         injections = [self._parse_row(row) for row in rows]
         return [self.get_latest(injection) for injection in injections]
 
@@ -328,7 +323,14 @@ def _remove_secrets(injection: Injection) -> Injection:
 
 
 def _add_step(db: Connection, injection: Injection, note: str) -> None:
-    """Append the injection's current state to its history. The new step's `seq` is the number of earlier steps."""
+    """Append the injection's current state to its history. The new step's `seq` is the number of earlier steps.
+
+    Retries can go on for days, so only the first and the latest of consecutive steps in one state are kept.
+    """
+    sql = "SELECT seq, state FROM steps WHERE injection=? ORDER BY seq DESC LIMIT 2"
+    latest = db.execute(sql, (injection.id,)).fetchall()
+    if [state for _, state in latest] == [injection.state.value] * 2:
+        db.execute("DELETE FROM steps WHERE injection=? AND seq=?", (injection.id, latest[0][0]))
     db.execute(
         "INSERT INTO steps SELECT ?, COUNT(*), ?, ?, ? FROM steps WHERE injection=?",
         (injection.id, injection.state.value, time.time(), note, injection.id),
@@ -370,7 +372,6 @@ def _parse_injection(row: Row) -> Injection:
         targets=read_column("targets", _parse_targets, ()),
         params=read_column("params", lambda text: dict(json.loads(text)), {}),
         undo=undo,
-        partial_count=row["partial_count"],
         verified=read_column("verified", lambda text: tuple(json.loads(text)), ()),
     )
     if not problems or not injection.state.live:

@@ -8,7 +8,7 @@ from itertools import groupby
 from pathlib import Path
 
 from console.faults.apply import MAX_PENDING_CALL_S
-from console.faults.revert.next_step import MAX_PARTIAL_REVERTS, PERIOD_S, SLOW_PERIOD_S, STUCK_PERIOD_S
+from console.faults.revert.next_step import PERIOD_S, SLOW_PERIOD_S, STUCK_PERIOD_S
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
@@ -122,14 +122,15 @@ intent ───► applying ───► applied ───► verified
 | --- | --- | --- |
 | Expired, or its console has exited | Revert it. On expiry, its owner has a head start of one period. | None |
 | `verified` | Clean up if it was undone externally, as by `docker start`. | {PERIOD_S:g}s |
-| `reverting` | Undo and verify again. An unreachable platform keeps it in this state. | {PERIOD_S:g}s |
+| `reverting` | Repeat the revert. An unreachable platform keeps it in this state. | {PERIOD_S:g}s |
 | `watched` | Revert again if a check fails, and once the call can no longer arrive. | {PERIOD_S:g}s |
-| `failed` | The platform rejected the undo, so undo and verify again. | {STUCK_PERIOD_S:g}s |
-| `partial` | Revert again, {MAX_PARTIAL_REVERTS} times in all. Then wait for a healthy target. | {STUCK_PERIOD_S:g}s |
+| `failed` | The platform rejected the undo. Repeat it, or finish if the target is healthy. | {STUCK_PERIOD_S:g}s |
+| `partial` | Check the target, and finish once it is healthy. | {STUCK_PERIOD_S:g}s |
 | Ended, with a marker left | Delete the marker. | {PERIOD_S:g}s |
 
-A period starts when the previous step ends. After an hour of repeats, it is {SLOW_PERIOD_S:g}s. A stuck fault whose
-revert rebuilds a scratch lab only waits for a healthy target.
+A period starts when the previous step ends. After an hour of repeats, it is {SLOW_PERIOD_S:g}s. Once the platform has
+accepted an undo, retries only verify, because another undo could restart a crashing server or end someone else's fault.
+Neither is the failed rebuild of a scratch lab repeated. Another `revert` always repeats the undo.
 
 An unanswered call can take effect up to {MAX_PENDING_CALL_S:g}s later, plus a shutdown's grace period. That wait
 restarts whenever the platform is unreachable, because TCP delivers the call when the link returns. If the call is a

@@ -73,7 +73,7 @@ def _lab_options(command: Callback) -> Callback:
 @click.command()
 @click.argument("injection", required=False)
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
-@click.option("--forget", is_flag=True, help="Stop retrying and reporting an INJECTION that you revert manually.")
+@click.option("--forget", is_flag=True, help="Stop retrying and reporting an INJECTION whose revert cannot finish.")
 @_lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
@@ -88,12 +88,19 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
     if forget and injection is None:
         raise CommandError("--forget requires an injection ID", ExitCode.USAGE)
     with pause_garbage_collection():
-        from console.session.crash_recovery.offline_revert import find_injection, forget_injection, revert_labs
-    report = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
+        from console.session.crash_recovery.offline_revert import (
+            RevertReport,
+            find_injection,
+            forget_injection,
+            revert_labs,
+        )
+    forget_id = injection if forget else None
+    forgotten = _run_with_journal(forget_injection(forget_id)) if forget_id else []
+    report = RevertReport() if forgotten else _run_with_journal(revert_labs(injection, disarm=not keep_armed))
     set_exit_code(_choose_exit_code(report, LabCheck()))
     if not as_json:
         _print_results(report)
-    if injection is not None and forget and (forgotten := _run_with_journal(forget_injection(injection))):
+    if forget_id and (forgotten := forgotten or _run_with_journal(forget_injection(forget_id))):
         _check_labs(report, injection, forget, cluster_args)  # deletes its marker, if the lab is reachable
         _print_forgotten(report, forgotten, as_json)
         return set_exit_code(ExitCode.OK)

@@ -66,6 +66,7 @@ class RevertLoop:
         self._times: dict[tuple[str, Step], tuple[float, float]] = {}  # when a step was first needed, and last pending
         self._tried_ids: set[str] = set()
         self._confirmed_ids: set[str] = set()
+        self._has_abandoned = False
 
     async def poll(self, *, trusts_leases: bool = True) -> bool:
         """Start the steps that are due, and return whether anything is unfinished.
@@ -75,7 +76,7 @@ class RevertLoop:
         """
         self._tasks = {key: task for key, task in self._tasks.items() if not task.done()}
         busy_ids = {*self._tasks, *self._registry.reverts}
-        needs = [] if self._db.untrusted else await self._list_needs(trusts_leases)
+        needs = [] if self._db.untrusted else await self._list_needs(busy_ids, trusts_leases=trusts_leases)
         now = read_loop_time()
         self._times = {(i.id, step): self._times.get((i.id, step), (now, now)) for i, step, _ in needs}
         ids_by_reason: dict[str, list[str]] = {}
@@ -92,7 +93,7 @@ class RevertLoop:
             self._start(ids, self.revert_due(ids, reason))
         return bool(needs or busy_ids)
 
-    async def _list_needs(self, trusts_leases: bool) -> list[tuple[Injection, Step, str]]:
+    async def _list_needs(self, busy_ids: set[str], *, trusts_leases: bool) -> list[tuple[Injection, Step, str]]:
         owners = {self._owner, DETACHED_OWNER}
         injections = [*self._registry.live, *self._registry.unreleased]
         if self.is_passive:
@@ -111,7 +112,10 @@ class RevertLoop:
             is_own = injection.owner == self._owner
             now = read_boot_clock() - (0.0 if is_own else PERIOD_S)
             step, reason = find_next_step(injection, boot=read_boot_id(), now=now, has_owner=injection.owner in owners)
-            is_abandoned = step is not Step.WATCH and injection.id in self._tried_ids and self._db.is_deleted
+            is_abandoned = step is not Step.WATCH and injection.id in self._tried_ids - busy_ids and self._db.is_deleted
+            if is_abandoned and not self._has_abandoned:
+                self._has_abandoned = True
+                self._lab.report_wait("the data directory was deleted, so reverts are no longer retried")
             if step is not None and not is_abandoned:
                 needs.append((injection, Step.WAIT if step is Step.CHECK_EFFECT and not is_own else step, reason))
         return needs

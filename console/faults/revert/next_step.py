@@ -11,7 +11,6 @@ PERIOD_S = 3.0  # between the steps of one injection; also the owner's head star
 STUCK_PERIOD_S = 10.0
 SLOW_PERIOD_S = 30.0
 SLOW_AFTER_S = 3600.0
-MAX_PARTIAL_REVERTS = 3  # Each may restart a server that keeps crashing.
 
 
 class Step(Enum):
@@ -20,7 +19,7 @@ class Step(Enum):
     REVERT = auto()
     RETRY = auto()  # Repeat a revert that was requested, but is not verified.
     WATCH = auto()  # Repeat the revert if the unanswered inject call has taken effect.
-    AWAIT_RECOVERY = auto()  # Repeat the revert only once the target is healthy.
+    AWAIT_RECOVERY = auto()  # Finish the revert once the target is healthy.
     DELETE_MARKER = auto()
 
 
@@ -51,11 +50,10 @@ def find_next_step(injection: Injection, *, boot: str, now: float, has_owner: bo
 
 
 def _choose_stuck_step(injection: Injection) -> Step | None:
-    """FAILED means that the platform rejected the undo, so another attempt restarts nothing."""
     fault = FAULTS.get(injection.kind)
     if not injection.undo or fault is None:
         return None
-    if fault.destroys_data or injection.partial_count >= MAX_PARTIAL_REVERTS:  # A rebuild restarts every server.
+    if fault.destroys_data or injection.is_undo_accepted:  # Another undo would restart servers that keep crashing.
         return Step.AWAIT_RECOVERY
     return Step.RETRY
 

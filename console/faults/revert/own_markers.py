@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
+from collections.abc import Sequence
 
 from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.lab import Lab
@@ -13,6 +15,7 @@ from console.storage import StorageError
 from console.storage.journal import Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 
+MAX_RELEASE_S = 86400.0  # after the expiry; the lab may be gone for good, and no command lists an ended fault
 LOG = logging.getLogger(__name__)
 
 
@@ -24,6 +27,14 @@ async def confirm(lab: Lab, injection: Injection) -> bool:
         LOG.debug("failed to update the fault marker of %s: %s", injection.id, error)
         return False
     return True
+
+
+async def release(lab: Lab, journal: Journal, injection_ids: Sequence[str]) -> None:
+    """Delete the markers of ended injections, whose writes PD has answered. If that fails, the revert loop does it."""
+    if await release_markers(lab, injection_ids):
+        with contextlib.suppress(StorageError):
+            for injection_id in injection_ids:
+                await journal.set_pending(injection_id, 0.0)
 
 
 async def finish_release(lab: Lab, journal: Journal, injection: Injection) -> None:
@@ -38,7 +49,7 @@ async def finish_release(lab: Lab, journal: Journal, injection: Injection) -> No
     elif await _is_reachable(lab):
         is_final = read_boot_clock() >= until + MAX_PENDING_CALL_S
     else:
-        is_final = False
+        is_final = read_boot_clock() >= (injection.expires_boot if until else 0.0) + MAX_RELEASE_S
         until = read_boot_clock() + MAX_PENDING_CALL_S
     if is_final or until > injection.pending_until_boot:
         try:

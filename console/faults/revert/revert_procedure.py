@@ -61,6 +61,8 @@ UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, including all ret
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat can take 10s, and PD's state update slightly longer
 STABLE_S = 2.0  # how long a target must stay healthy; a target that starts and crashes again is PARTIAL
 NOT_BEGUN_REASON = "it never started, so nothing was changed"
+UNDO_ACCEPTED = "the platform accepted the undo"  # Any passed check in the journal implies this one.
+FORGOTTEN_DETAIL = "it was forgotten, so it may still be active"
 REVERTED_ELSEWHERE = "another process reverted it"
 Progress = Callable[[Revert], None]
 UndoneListener = Callable[[Injection], None]  # called after the undo, and before its verification
@@ -96,7 +98,8 @@ async def request_revert(journal: Journal, injection: Injection, reason: str) ->
     if injection.state is InjectionState.REVERTING or injection.state.undone:
         return injection
     try:
-        return await journal.transition(injection, InjectionEvent.REVERT_BEGAN, reason, **_extend_pending(injection))
+        changes: InjectionChanges = {"verified": (), **_extend_pending(injection)}
+        return await journal.transition(injection, InjectionEvent.REVERT_BEGAN, reason, **changes)
     except ConcurrentUpdateError:  # Another process has ended it.
         return injection
 
@@ -126,7 +129,7 @@ async def revert_one(
     """Revert one injection in any state, including a partially applied one.
 
     Cluster and engine failures are reported in the result and never raised. A repeated revert keeps its original
-    reason. A retry has no `reason`, and leaves a stuck injection stuck until it succeeds.
+    reason. A retry has no `reason`. It leaves a stuck injection stuck until it succeeds, and repeats no accepted undo.
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
@@ -134,6 +137,8 @@ async def revert_one(
     recorder.is_retry = not reason
     if journal.untrusted:
         return recorder.build_result(Outcome.FAILED, journal.untrusted)
+    if injection.state is InjectionState.FORGOTTEN:
+        return recorder.build_result(Outcome.FAILED, FORGOTTEN_DETAIL)
 
     if injection.state is InjectionState.INTENT:
         try:
@@ -160,6 +165,9 @@ async def revert_one(
         with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
             return await _undo_and_verify(recorder, kind, on_undone, pace)
     except ConcurrentUpdateError:
+        with suppress(StorageError):
+            if (await recorder.reload_injection()).state is InjectionState.FORGOTTEN:
+                return recorder.build_result(Outcome.FAILED, FORGOTTEN_DETAIL)
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
 
 
@@ -228,11 +236,16 @@ class _ResultRecorder:
         self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
         self._began = read_loop_time()
         self.is_retry = False
+        self.is_undone = False  # The platform has accepted the undo.
         if not injection.state.live:  # Only its marker was pending.
             self.injection = replace(injection, pending_until_boot=0.0)
         elif injection.state is InjectionState.APPLYING:  # Nobody has checked the link since the call.
             self.extend_pending_call()
         self._was_call_pending = get_pending_seconds(self.injection) > 0
+
+    @property
+    def skips_undo(self) -> bool:
+        return self.is_retry and self.injection.is_undo_accepted and not self.injection.state.undone
 
     async def reload_injection(self) -> Injection:
         """Read the injection from the journal again, and return it. Raises StorageError."""
@@ -254,8 +267,11 @@ class _ResultRecorder:
             return
         # An empty note keeps the stored one, which says why the last attempt failed.
         note = "" if self.injection.state is InjectionState.REVERTING else self._reason
+        verified = self.injection.verified if self.skips_undo else ()
         try:
-            self.injection = await self._journal.transition(self.injection, InjectionEvent.REVERT_BEGAN, note)
+            self.injection = await self._journal.transition(
+                self.injection, InjectionEvent.REVERT_BEGAN, note, verified=verified
+            )
         except ConcurrentUpdateError:
             raise
         except StorageError:
@@ -290,15 +306,15 @@ class _ResultRecorder:
                 outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
 
         journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
-        is_repeated_failure = journal_event is InjectionEvent.REVERT_FAILED and journal_note == self.injection.note
-        if self.is_retry and self.injection.state.stuck and (is_repeated_failure or not is_final):
+        if self.is_retry and self.injection.state.stuck and not is_final:
             return self.build_result(outcome, detail, verified_checks)
         pending_until = self.injection.pending_until_boot
+        stored_checks = verified_checks or ((UNDO_ACCEPTED,) if self.is_undone and journal_event.after.live else ())
         if not journal_event.after.live:  # The marker goes first, so that a crash cannot leave it behind.
             pending_until = 0.0 if await release_markers(self.lab, [self.injection.id]) else read_boot_clock()
         try:
             await self._journal.end(
-                self.injection, journal_event, journal_note, verified=verified_checks, pending_until_boot=pending_until
+                self.injection, journal_event, journal_note, verified=stored_checks, pending_until_boot=pending_until
             )
         except ConcurrentUpdateError:
             raise
@@ -332,6 +348,7 @@ async def _undo_and_verify(
 ) -> Revert:
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
     is_repeat = recorder.injection.state.undone
+    skips_undo = recorder.skips_undo
     try:
         await recorder.record_start()
     except ConcurrentUpdateError:
@@ -343,11 +360,15 @@ async def _undo_and_verify(
     lab = recorder.lab
     undo = read_undo(injection)
     try:
-        error = await _try_undo(recorder, kind, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
+        undo_pace = replace(pace, undo_s=pace.undo_s + kind.extra_revert_s)
+        error = None if skips_undo else await _try_undo(recorder, kind, undo_pace)
         if error is not None:
-            return await _record_failure(recorder, kind, error)
+            may_be_repaired = recorder.injection.state.stuck and not error.retryable
+            if not (may_be_repaired and await is_healthy(lab, injection, pace)):
+                return await _record_failure(recorder, kind, error)
 
-        if on_undone is not None:
+        recorder.is_undone = True
+        if on_undone is not None and not skips_undo:
             on_undone(injection)
         await _raise_if_cluster_replaced(lab)  # verifying against a different cluster would be meaningless
         checks = await _verify_until_stable(recorder, kind, pace)
@@ -387,6 +408,7 @@ async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], 
         detail = f"{error}; retrying until {recorder.lab.controller} responds; this fault {expiry}"
         return await recorder.record(InjectionEvent.REVERT_POSTPONED, detail)
     if isinstance(error, ExitedAtStartError):
+        recorder.is_undone = True
         return await recorder.record(InjectionEvent.NOT_RECOVERED, str(error))
     if isinstance(error, NotConfirmedError):
         return await recorder.record(InjectionEvent.NOT_CONFIRMED, str(error))
@@ -439,7 +461,7 @@ async def _try_undo(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: 
     deadline = began + pace.undo_s
     failed_attempts = 0  # counts only non-retryable errors
     pause_s = pace.poll_s
-    while failed_attempts < MAX_ATTEMPTS:
+    while failed_attempts < (1 if recorder.injection.state.stuck else MAX_ATTEMPTS):
         remaining_s = deadline - read_loop_time()
         if remaining_s <= 0:
             break

@@ -293,6 +293,7 @@ async def _hand_over(db: Database, lab: KnownLab, journal: Journal, reverts: Rev
     try:
         if db.unwritable:
             raise OSError("the journal is not writable")
+        await journal.write_pending()  # The watchdog knows only what is in the journal.
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
         if names := ", ".join(i.component for i in leftovers if i.state.live):
@@ -305,12 +306,19 @@ async def _hand_over(db: Database, lab: KnownLab, journal: Journal, reverts: Rev
 
 @correlate_call
 async def forget_injection(injection: str) -> list[Injection]:
-    """End the attempts to revert a fault, and return its live injections. Raises StorageError."""
+    """End the attempts to revert a fault, and return its forgotten injections. Raises StorageError.
+
+    A fault whose revert nobody has requested yet is left alone.
+    """
     forgotten = []
     async with open_database(get_state_dir(), repair=True) as db:
-        for lab in [] if db.untrusted else await list_labs_with_live(db):
+        for lab in [] if db.untrusted else await list_labs(db):
             journal = Journal(db, lab.id)
-            for each in select_fault(await journal.list_live(), injection):
+            for each in select_fault(await journal.list_unfinished(), injection):
+                if not each.state.live:
+                    await journal.set_pending(each.id, 0.0)
+                if not (each.state.stuck or each.state in _REQUESTED_STATES):
+                    continue
                 note = f"forgotten by {describe_operator()}; its revert was not verified"
                 forgotten.append(await journal.transition(each, InjectionEvent.FORGOTTEN, note, pending_until_boot=0.0))
                 row = {"lab": lab.id, "id": each.id, "kind": each.kind, "target": each.component}

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from console.faults.kind import Check
+from console.faults.kind import Check, NotConfirmedError
 from console.faults.lab import read_loop_time
 from console.faults.registry import Registry
 from console.faults.revert import own_markers, revert_procedure
@@ -38,11 +38,16 @@ class World:
         self.db = db
         self.journal = Journal(db, self.id)
         self.audit = AsyncMock()
-        self.is_cut = self.is_rejecting = self.is_crashing = self.is_running = self.is_pd_cut = False
+        self.is_cut = self.is_crashing = self.is_running = self.is_pd_cut = False
         self.has_marker = True
+        self.rejection: PlatformError | None = None
+        self.warnings: list[str] = []
         self.tries: list[float] = []
         self.starts: list[float] = []
         self.hosts_running: list[asyncio.Task] = []
+
+    def report_wait(self, text: str) -> None:
+        self.warnings.append(text)
 
     def at_host(self, _host: str) -> World:
         return self
@@ -60,8 +65,8 @@ class World:
     async def revert(self, *_) -> None:
         self.tries.append(read_loop_time())
         await self.list_reachable()
-        if self.is_rejecting:
-            raise PlatformError("denied", 403)
+        if self.rejection:
+            raise self.rejection
         if not self.is_running:
             self.starts.append(read_loop_time())
             self.is_running = not self.is_crashing
@@ -142,7 +147,33 @@ async def test_requested_revert_outlasts_a_cut_link(world, cut_s, max_gap_s) -> 
     assert all(later - earlier <= (15 if later < HOUR_S else 60) for earlier, later in pairwise(world.tries))
     assert (await world.journal.get("x1")).note == "reverted and verified; reason: kill switch"
     assert world.audit.append.await_count == 1  # Retries that change nothing are not audited.
+    assert len(await world.db.fetch_rows("SELECT 1 FROM steps")) == 4
     await host
+
+
+@in_virtual_time
+async def test_retry_after_a_cut_does_not_undo_a_newer_fault(world) -> None:
+    await world.inject(1)
+    world.start_host()
+    await asyncio.sleep(1.5)
+    world.is_cut = True
+    await asyncio.sleep(200)
+    world.is_running = world.is_cut = False
+    assert await world.read_state(after_s=200) == "partial"
+    assert len(world.starts) == 1
+
+
+@in_virtual_time
+async def test_revert_of_a_partial_injection_starts_the_server_again_despite_a_cut(world) -> None:
+    world.is_crashing = True
+    await world.inject(1)
+    world.start_host()
+    assert await world.read_state(after_s=60) == "partial"
+    world.is_crashing, world.is_cut = False, True
+    await revert_procedure.request_revert(world.journal, await world.journal.get("x1"), "kill switch")
+    await asyncio.sleep(60)
+    world.is_cut = False
+    assert await world.read_state(after_s=15) == "reverted"
 
 
 @in_virtual_time
@@ -157,28 +188,34 @@ async def test_cut_during_verification_is_not_a_failed_revert(world) -> None:
 
 
 @in_virtual_time
-async def test_crashing_server_is_started_three_times_and_cleared_once_healthy(world) -> None:
+async def test_crashing_server_is_started_once_and_cleared_once_healthy(world) -> None:
     world.is_crashing = True
     await world.inject(1)
     host = world.start_host()
     assert await world.read_state(after_s=400) == "partial"
-    assert len(world.starts) == 3
 
     host.cancel()
-    world.start_host()  # The count is in the journal.
+    world.start_host()
     assert await world.read_state(after_s=60) == "partial"
     world.is_running = True
     assert await world.read_state(after_s=15) == "reverted"
-    assert len(world.starts) == 3
+    assert len(world.starts) == 1
 
 
+@pytest.mark.parametrize(
+    ("error", "state"), [(PlatformError("denied", 403), "failed"), (NotConfirmedError("no controller"), "partial")]
+)
+@pytest.mark.parametrize("is_repaired_manually", [False, True])
 @in_virtual_time
-async def test_rejected_undo_stays_failed_and_is_repeated_until_it_is_accepted(world) -> None:
-    world.is_rejecting = True
+async def test_rejected_undo_is_repeated_until_the_target_is_healthy(world, error, state, is_repaired_manually) -> None:
+    world.rejection = error
     await world.inject(1)
     world.start_host()
-    assert {await world.read_state(after_s=7) for _ in range(30)} == {"failed"}
-    world.is_rejecting = False
+    assert {await world.read_state(after_s=7) for _ in range(30)} == {state}
+    if is_repaired_manually:
+        world.is_running = True
+    else:
+        world.rejection = None
     assert await world.read_state(after_s=15) == "reverted"
 
 
@@ -222,6 +259,8 @@ async def test_user_can_end_the_attempts(world, monkeypatch, end) -> None:
         monkeypatch.setattr(Database, "is_deleted", True)
     await asyncio.sleep(30)
     assert host.done()
+    assert bool(world.warnings) == (end == "delete")
+    assert "COMPLETE" not in str(world.audit.mock_calls)
 
 
 @in_virtual_time

@@ -387,7 +387,7 @@ def test_server_that_exits_at_its_start_is_partial(harness) -> None:
 def test_attempt_stops_once_another_process_has_ended_the_injection(harness) -> None:
     harness.kind.revert = Call(BUSY)
     harness.journal.get = Call(ACTIVE, replace(ACTIVE, state=InjectionState.FORGOTTEN))
-    harness.revert()
+    assert harness.revert().outcome == "FAILED"
     assert len(harness.kind.revert.times) == 2
 
 
