@@ -35,6 +35,7 @@ from console.model.consistency import (
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, Status
 from console.model.fault import Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.model.oracles import Oracle, OracleResult
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.result_page import build_page
@@ -79,7 +80,11 @@ class CheckedWorld(FakeWorld):
 
     async def start_check(self) -> CheckState | Refusal:
         self.calls.append("check")
-        return Refusal("NO_CHECK", self.check_refusal) if self.check_refusal else CheckState("c1", CheckPhase.RECORDING)
+        return (
+            Refusal(RefusalCode.NO_CHECK, self.check_refusal)
+            if self.check_refusal
+            else CheckState("c1", CheckPhase.RECORDING)
+        )
 
     def set_stale_reads(self, on: bool) -> None:
         self.calls.append(f"stale {on}")

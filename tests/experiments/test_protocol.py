@@ -33,6 +33,7 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime, Status, Step
 from console.model.fault import Outcome, Refusal, Revert
 from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.injections.refusal_code import RefusalCode
 from console.model.servers.election_advice import ElectionSettings
 from console.model.servers.election_settings import RaftSettings
 from console.model.vocabulary import Symptom
@@ -110,7 +111,9 @@ async def test_recovery_is_not_evaluated_after_destructive_fault() -> None:
         ),
         pytest.param({"outcome": Outcome.PARTIAL}, Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete", id="partial"),
         pytest.param({"outcome": Outcome.FAILED}, Status.FAILED, ExitCode.ROLLBACK, "Rollback Complete", id="failed"),
-        pytest.param({"refusal": Refusal("QUORUM", "no")}, Status.FAILED, ExitCode.REFUSED, "QUORUM: no", id="refused"),
+        pytest.param(
+            {"refusal": Refusal(RefusalCode.QUORUM, "no")}, Status.FAILED, ExitCode.REFUSED, "QUORUM: no", id="refused"
+        ),
         pytest.param({"halt_at": 20}, Status.FAILED, ExitCode.NOT_RUN, "the kill switch", id="halted"),
         pytest.param(
             {"canary": (False, "2 of 8 missing")}, Status.FAILED, ExitCode.NOT_RUN, "2 of 8 missing", id="data lost"

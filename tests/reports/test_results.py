@@ -22,6 +22,7 @@ from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Run, RunMark
 from console.model.fault import Outcome, Refusal
+from console.model.injections.refusal_code import RefusalCode
 from console.reports.campaign_report import build_report, to_data
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
@@ -82,7 +83,9 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
         pytest.param({}, [], "PASS: ", id="most throughput remains"),
         pytest.param({"loss": 1.0}, ["failure"], "FAIL: ", id="all throughput lost"),
         pytest.param({"halt_at": 20.0}, ["error"], "INCONCLUSIVE: ", id="kill switch at 20s"),
-        pytest.param({"refusal": Refusal("QUORUM", "a majority")}, ["error"], "REFUSED: ", id="injection refused"),
+        pytest.param(
+            {"refusal": Refusal(RefusalCode.QUORUM, "a majority")}, ["error"], "REFUSED: ", id="injection refused"
+        ),
         pytest.param({"outcome": Outcome.PARTIAL}, ["error"], "REVERT PARTIAL: ", id="incomplete revert"),
     ],
 )
