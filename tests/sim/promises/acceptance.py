@@ -44,6 +44,8 @@ class Acceptance:
                 return
             if user is not newcomer and await self._handle_leftovers(user):
                 await settle()  # The revert may leave a watchdog that waits for an unanswered call.
+                if not await self._wait_until_healed():  # It may also have moved the PD leader.
+                    return
             await self._probe(user)
             await settle()
 
@@ -77,7 +79,8 @@ class Acceptance:
         world = self._world
         deadline = world.now + MAX_HEALING_S
         while world.now < deadline:
-            is_stable = all(cause.recovered + STABLE_S < world.now for cause in self._history.causes)
+            changes = [*(cause.recovered for cause in self._history.causes), *self._history.leader_changes]
+            is_stable = all(at + STABLE_S < world.now for at in changes)
             is_replicated = not world.raft.unhealthy and not world.pd.stores.find_regions("pending-peer")
             if is_stable and is_replicated and world.pd.serving_leader and get_store_states(world) == {"Up"}:
                 return True
