@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psutil
 import pytest
 
+from console.faults.apply import MAX_PENDING_CALL_S
 from tests.faults.journal_file import kill_watchdog, map_states
 from tests.support.ports import reserve_port
 from tests.support.real_cluster import RealCluster, Server, wait_until
@@ -110,4 +111,7 @@ def test_link_cut_during_verification(cli, deployment, store):
 
 def test_link_cut_during_injection(cli, deployment, store):
     run_and_cut_link(cli, deployment, "inject", "kill", "tikv1", DURATION, verbs=("kill",))
+    wait_until(lambda: set(map_states(cli.folder / "home/console.db").values()) == {"watched"}, "the revert")
+    assert is_running(store)
+    time.sleep(MAX_PENDING_CALL_S / 2)  # The call may still arrive, so the injection stays open for longer than a wait.
     wait_for_fault_to_end(cli, store)

@@ -14,9 +14,11 @@ from unittest import mock
 import pytest
 
 from console.model.exit_codes import ExitCode
-from console.model.fault import InjectionState
+from console.model.fault import InjectionState, Outcome
 from console.model.labs.lab_check import ForeignFault, LabCheck
+from console.model.view import RevertProgress
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
+from console.util.structs import replace
 from tests.support.marks import parametrize_first_quick
 
 from . import fakes
@@ -240,6 +242,18 @@ async def test_failed_revert_stays_on_screen_until_it_is_read() -> None:
 
         await ui.press("enter")
         assert ui.app.return_code == ExitCode.ROLLBACK
+
+
+async def test_dialog_shows_the_result_of_a_later_retry() -> None:
+    session = FakeSession(fakes.build_detected(), results=(PARTIAL_REVERT,))
+    async with open_app(session) as ui:
+        await ui.press("ctrl+r")
+        assert "0 of 1 reverted" in ui.read_text("Sheet")
+
+        retry = replace(PARTIAL_REVERT, outcome=Outcome.COMPLETE, detail="reverted and verified")
+        await ui.show(replace(session.shown, revert=RevertProgress(1, 1, (retry,), finished=True)))
+        assert "1 of 1 reverted" in ui.read_text("Sheet")
+        assert "incomplete" not in ui.read_text("Sheet")
 
 
 async def test_hanging_close_is_abandoned_after_the_deadline() -> None:

@@ -75,13 +75,17 @@ class RevertOverlay(Overlay):
 
     @property
     def progress(self) -> RevertProgress:
-        """The final results if there are any, or else the progress that the session reports.
+        """The results, with those of later retries, or else the progress that the session reports.
 
         If the session reports no revert in progress, all active injections count as pending.
         """
         reported_progress = self.view.revert
         if self.results is not None:
-            return RevertProgress(len(self.results), len(self.results), self.results, finished=True)
+            retries = {each.injection: each for each in reported_progress.results} if reported_progress else {}
+            results = tuple(
+                each if each.outcome is Outcome.COMPLETE else retries.get(each.injection, each) for each in self.results
+            )
+            return RevertProgress(len(results), len(results), results, finished=True)
         return (
             reported_progress
             if reported_progress is not None and not reported_progress.finished
@@ -95,7 +99,7 @@ class RevertOverlay(Overlay):
     @property
     def all_reverted(self) -> bool:
         """True if every injection was reverted."""
-        return all(r.outcome is Outcome.COMPLETE for r in self.results or ())
+        return not self.finished or all(r.outcome is Outcome.COMPLETE for r in self.progress.results)
 
     @property
     def can_arm(self) -> bool:
@@ -158,7 +162,7 @@ class RevertOverlay(Overlay):
             return []
         text = "The console is disarmed. Press A to re-arm."
         if not self.all_reverted:
-            text = "Revert incomplete (see above): run `chaos-console revert` or revert manually. " + text
+            text = "Revert incomplete (see above). To try again now, run `chaos-console revert`. " + text
         style = "dim" if self.all_reverted else "bad"
         return [Row(EMPTY_LINE), *(Row(line((part, style))) for part in wrap(text, columns))]
 

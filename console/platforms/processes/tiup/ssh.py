@@ -212,9 +212,10 @@ class SshShell(Shell):
             return LoginError(f"the host key for {self.host} is unknown; {remedy}")
         if mistake := _BAD_CONFIG_PATTERN.search(errors):
             return LoginError(clean_line(f"invalid ssh config: {mistake[0]}", 300))
-        error = super()._build_error(code, errors)
-        error.retryable = True
-        return error
+        # The host may have received the script, or may still receive it.
+        return PlatformError(
+            str(super()._build_error(code, errors.strip() or "the SSH connection was lost")), retryable=True
+        )
 
     async def close(self) -> None:
         if not self._folder:
