@@ -129,6 +129,17 @@ async def test_a_setting_that_an_older_ssh_lacks_is_left_out(host: Host) -> None
     assert await host.run("echo in") == "in\n"
 
 
+async def test_script_on_a_lost_connection_may_still_take_effect(host: Host) -> None:
+    shell = host.open_shell()
+    await shell.run("true")
+    client = host.folder / "ssh"
+    client.write_text(client.read_text().replace("\n", '\ncase "$*" in *"sh -c"*) exit 255;; esac\n', 1))
+    with pytest.raises(PlatformError, match="the SSH connection was lost") as raised:
+        await shell.run("true")
+    await shell.close()
+    assert raised.value.may_take_effect
+
+
 async def test_a_slow_login_is_not_counted_against_the_script(host: Host) -> None:
     (host.folder / "login").write_text("sleep 1")
     assert await host.run("echo in", deadline_s=0.9) == "in\n"
