@@ -19,7 +19,7 @@ from console.tikv.pd_responses import (
     ResponseError,
     build_sql_servers_query,
     find_superseded,
-    read_sql_addresses,
+    read_sql_status_ports,
     reduce_flow,
     reduce_labels,
     reduce_stores,
@@ -135,11 +135,15 @@ class PdQueries:
 
     async def list_sql_addresses(self) -> list[str]:
         """Return the addresses of the TiDB servers that hold a lease. Raises PlatformError if PD does not respond."""
+        return list(await self.map_sql_status_ports())
+
+    async def map_sql_status_ports(self) -> dict[str, int]:
+        """Map the address of each TiDB server that holds a lease to its status port. Raises PlatformError."""
         query = {**build_sql_servers_query(), "serializable": True}  # works without a PD quorum
         response = await self._lab.pd.request_any("POST", "/v3/kv/range", query, api="")
         if not response.decided:
             raise PlatformError(f"failed to list the TiDB servers: {response.failure}", retryable=True)
-        return read_sql_addresses(response.body)
+        return read_sql_status_ports(response.body)
 
     async def find_store_id(self, component: str) -> int:
         """Return a component's store ID. Raises PlatformError if PD has no such store."""

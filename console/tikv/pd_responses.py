@@ -283,10 +283,16 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
 
 def read_sql_addresses(body: Any) -> list[str]:
     """Return the addresses of the TiDB servers that hold a lease, or nothing if the response is malformed."""
+    return list(read_sql_status_ports(body))
+
+
+def read_sql_status_ports(body: Any) -> dict[str, int]:
+    """Map each address from `read_sql_addresses` to its server's status port."""
     try:
-        return [row["addr"] for row in reduce_sql_servers(body) if row["alive"]]
+        servers = [row for row in reduce_sql_servers(body) if row["alive"]]
     except ValueError:
-        return []
+        return {}
+    return {row["addr"]: int(row["status_addr"].rpartition(":")[2]) for row in servers}
 
 
 def reduce_rules(body: Any) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Generates the HAProxy configuration for a scratch lab with several TiDB servers.
+"""Generates the HAProxy configuration for a scratch lab with several TiDB servers, and the lines that tests advise.
 
 Balancing, health checks, retries and timeouts follow "Best Practices for Using HAProxy in TiDB" (pingcap/docs), so that
 tests match a typical deployment. That health check only opens a TCP connection, so a hung server passes it. With
@@ -47,7 +47,6 @@ def format_proxy_config(
         bind: The `host:port` for clients.
         follows_dns: The addresses have host names, whose IP addresses can change.
     """
-    options = "inter 2000 rise 2 fall 3" + (" resolvers lab" if follows_dns else "")
     lines = [
         _COMMON + (_RESOLVER if follows_dns else ""),
         "listen tidb",
@@ -55,9 +54,26 @@ def format_proxy_config(
         "    mode tcp",
         "    balance leastconn",
     ]
-    if has_http_check:
-        lines.append("    option httpchk GET /status")
-    for backend in backends:
-        check = f"check port {backend.status_port} on-marked-down shutdown-sessions" if has_http_check else "check"
-        lines.append(f"    server {backend.name} {backend.sql_address} {check} {options}")
+    lines += [
+        f"    {each}" for each in list_server_lines(backends, has_http_check=has_http_check, follows_dns=follows_dns)
+    ]
     return "\n".join(lines) + "\n"
+
+
+def list_server_lines(
+    backends: Sequence[Backend], *, has_http_check: bool, has_tls: bool = False, follows_dns: bool = False
+) -> list[str]:
+    """Return a backend's servers and their health check. The lines work anywhere in the backend.
+
+    They do not use `default-server`, which skips the servers above it, although `option httpchk` applies to all.
+
+    Args:
+        has_tls: The status ports use TLS. The check sends no secret, so it does not verify their certificates.
+    """
+    tls = " check-ssl verify none" if has_tls else ""
+    options = "inter 2000 rise 2 fall 3" + (" resolvers lab" if follows_dns else "")
+    lines = ["option httpchk GET /status"] if has_http_check else []
+    for backend in backends:
+        check = f"check port {backend.status_port}{tls} on-marked-down shutdown-sessions" if has_http_check else "check"
+        lines.append(f"server {backend.name} {backend.sql_address} {check} {options}")
+    return lines

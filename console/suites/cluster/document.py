@@ -14,7 +14,7 @@ from console.suites.series import INTERRUPTED
 from console.util.formatting import join_words
 from console.util.structs import replace
 
-from .explanation import HTTP_CHECK_CONFIG, HTTP_CHECK_OPTIONS, add_http_check
+from .explanation import HTTP_CHECK_OPTIONS, add_http_check, advise_http_check
 from .results import ClusterReport, DataResult, DataVerdict, ScenarioVerdict
 from .rows import build_row, describe_data
 from .summary import describe_assumption, summarize_topology
@@ -26,7 +26,7 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     rows = tuple(build_row(scenario, report) for scenario in report.scenarios)
     summary = _summarize_report(report, rows)
     is_simulated = report.mode == Mode.SIMULATED
-    has_fix = is_simulated and any(each.config == HTTP_CHECK_CONFIG and each.commands for each in summary.advice)
+    has_fix = is_simulated and any(each.config and each.commands for each in summary.advice)
     rerun = add_http_check(report.shell) if has_fix else report.shell
     facts = [("Stopped", _describe_stop(report))] if report.stop_reason else []
     facts += [("Warning", warning) for warning in report.warnings]
@@ -87,7 +87,7 @@ def _list_advice(report: ClusterReport) -> tuple[Advice, ...]:
                 advice = scenario.advice or Advice(fix=scenario.next_step)
                 advice_by_name.append((scenario.name, replace(advice, why=advice.why or scenario.explanation)))
     if report.status is CheckStatus.PASS and HTTP_CHECK_OPTIONS[1] in report.shell.test and not advice_by_name:
-        return (Advice(fix="This run used HTTP health checks. Add them to your HAProxy:", config=HTTP_CHECK_CONFIG),)
+        return (advise_http_check("This run used HTTP health checks.", report.proxy_fix),)
     return merge_advice(advice_by_name)
 
 

@@ -25,6 +25,7 @@ class ScenarioEvidence(Evidence):
     has_tidb: bool = False
     has_tiproxy: bool = False
     balancer_advice: str = ""  # See `Traits`.
+    proxy_fix: str = ""  # See `ClusterReport`.
     is_simulated: bool = False
     scratch: ScratchRecord | None = None
     shell: ShellOptions = field(default_factory=ShellOptions)

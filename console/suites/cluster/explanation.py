@@ -17,7 +17,6 @@ from .scenarios import Scope
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.
 REPLAY_STEP = "See what the clients waited for: `chaos-console replay`."
 HTTP_CHECK_OPTIONS = ("--set", "proxy.health-check=http")
-HTTP_CHECK_CONFIG = "option httpchk GET /status\ndefault-server check port 10080 on-marked-down shutdown-sessions"
 
 
 def diagnose_delay(evidence: ScenarioEvidence) -> Advice | None:
@@ -55,11 +54,7 @@ def _recommend_proxy_setting(evidence: ScenarioEvidence) -> Advice:
     if evidence.balancer_advice:
         return Advice(why=why, fix=evidence.balancer_advice)
     if evidence.scenario.kind is FaultType.KILL:
-        return Advice(
-            why=why,
-            fix="Use a proxy with health checks. In HAProxy:",
-            config="default-server check inter 2000 rise 2 fall 3",
-        )
+        return replace(advise_http_check("Use a proxy with health checks.", evidence.proxy_fix), why=why)
 
     shell = evidence.shell
     settings = shell.test if evidence.scratch is None else evidence.scratch.spec.settings
@@ -72,8 +67,16 @@ def _recommend_proxy_setting(evidence: ScenarioEvidence) -> Advice:
         commands = [add_http_check(shell).format_command("cluster test")]
     elif evidence.scratch is not None:
         commands[:0] = ["chaos-console down", " ".join([format_up_command(evidence.scratch), *HTTP_CHECK_OPTIONS])]
-    fix = "Make the proxy detect that, and close its sessions. In HAProxy:"
-    return Advice(why=why, fix=fix, config=HTTP_CHECK_CONFIG, commands=() if evidence.command else tuple(commands))
+    advice = advise_http_check("Make the proxy detect that, and close its sessions.", evidence.proxy_fix)
+    return replace(advice, why=why, commands=() if evidence.command else tuple(commands))
+
+
+def advise_http_check(goal: str, proxy_fix: str) -> Advice:
+    if not proxy_fix:
+        return Advice(fix=f"{goal} For HAProxy, see docs/cluster-test.md#hung-connections.")
+    return Advice(
+        fix=f"{goal} In HAProxy, replace all server lines with these, and keep their other options:", config=proxy_fix
+    )
 
 
 def add_http_check(shell: ShellOptions) -> ShellOptions:

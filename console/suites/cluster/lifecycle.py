@@ -28,7 +28,7 @@ from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResul
 from .rows import build_row
 from .scenarios import Scenario
 from .series import run_scenarios
-from .setup import check_prerequisites, describe_workload, list_servers, list_warnings, start_workload
+from .setup import build_proxy_fix, check_prerequisites, describe_workload, list_servers, list_warnings, start_workload
 from .watch import ClusterWatch
 
 HEALTH_TIMEOUT_S = 20.0
@@ -124,6 +124,7 @@ async def prepare_test(
         may_use_virtual_ip=bool(address) and not list_servers_beside(address, harness.session.cluster),
         warnings=[*list_reach_warnings(plan), *await list_warnings(harness)],
         servers=await list_servers(harness),
+        proxy_fix=await build_proxy_fix(harness.actor.lab),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),
         shell=shell,

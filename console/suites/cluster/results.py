@@ -184,6 +184,7 @@ class ClusterReport(Struct, kw_only=True):
     through_sql: bool = False
     may_use_virtual_ip: bool = False  # the SQL endpoint is not the address of any server
     servers: list[ServerRow] = field(default_factory=list)
+    proxy_fix: str = ""  # the HAProxy lines that check its TiDB servers over HTTP
     workload: str = ""
     runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
     stop_reason: str = ""  # why scenarios were left out

@@ -8,8 +8,10 @@ import shutil
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
 from console.faults.cross_platform.builtin_load import read_builtin_load
+from console.faults.lab import Lab
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
 from console.faults.pd.slow_store_eviction import describe_any_eviction
+from console.faults.scratch.sql_proxy import Backend, list_server_lines
 from console.model.clients.builtin_load import LoadRequest
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.consistency import CheckRequest
@@ -40,6 +42,18 @@ async def list_servers(harness: RunHarness) -> list[ServerRow]:
         ServerRow(each.service, each.role.value, zones.get(each.service, ""), each.host, versions.get(each.service, ""))
         for each in servers
     ]
+
+
+async def build_proxy_fix(lab: Lab) -> str:
+    """Return the HAProxy lines that check this cluster's TiDB servers over HTTP, or nothing if PD lists none."""
+    try:
+        ports = await lab.pd_queries.map_sql_status_ports()
+    except PlatformError:  # The advice then refers to the manual.
+        return ""
+    addresses = sorted(ports, key=natural_sort_key)
+    backends = [Backend(f"tidb{number}", address, ports[address]) for number, address in enumerate(addresses)]
+    lines = list_server_lines(backends, has_http_check=True, has_tls=lab.pd.tls.scheme == "https")
+    return "\n".join(lines) if backends else ""
 
 
 def find_running_workload(harness: RunHarness) -> str:

@@ -55,6 +55,7 @@ class ScenarioTrial(Trial):
             has_tidb=report.through_sql,
             has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
             balancer_advice=load_traits(harness.actor.lab.platform).balancer_advice,
+            proxy_fix=report.proxy_fix,
             is_simulated=harness.is_embedded,
             shell=report.shell,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
