@@ -133,8 +133,8 @@ _SECRET_PREFIXES = (
     ),
 )  # fmt: skip
 
-# `://` and the rest of a URL. Of all schemes, only those of SSH are captured.
-_URL_PATTERN = re.compile(r"(?P<ssh_scheme>(?:ssh|sftp)?)://(?P<address>(?>(?!://)[^\s\"'<>`\\])++)")
+# `://` and the rest of a URL. Of all schemes, only those of SSH and MySQL are captured, as in `mysql+pymysql`.
+_URL_PATTERN = re.compile(r"(?P<login_scheme>(?:ssh|sftp|mysql(?:2|db|connector)?|mariadb)?)://(?P<address>(?>(?!://)[^\s\"'<>`\\])++)")
 # A candidate for `user:password@host`.
 _ACCOUNT_PATTERN = re.compile(
     r"(?<![^\s\"'`=,(\[{])"  # at the start of the text, or after whitespace, a quote, a separator or a bracket
@@ -154,6 +154,8 @@ def redact_shapes(text: str) -> str:
 
     >>> redact_shapes("mysql://root:hunter2@db?password=hunter2&tls=true")
     'mysql://[redacted]@db?password=[redacted]&tls=true'
+    >>> redact_shapes("mysql://root@db/test https://t0ken@git")
+    'mysql://root@db/test https://[redacted]@git'
     >>> redact_shapes("token: ${TOKEN}")
     'token: ${TOKEN}'
     """
@@ -261,14 +263,14 @@ def _find_closing_quote(text: str, start: int, opener: str) -> int:
 
 def _redact_url(match: re.Match[str]) -> str:
     """Redact the credentials in `scheme://user:password@host`."""
-    ssh_scheme, address = match.group("ssh_scheme", "address")
+    login_scheme, address = match.group("login_scheme", "address")
     credentials, at_sign, host = address.rpartition("@")  # use the last @, because a password may contain @ and /
     if not at_sign or not _starts_with_credentials(address):
         return match[0]
-    # An SSH user name alone is not a secret, because the key is not part of the URL.
-    if ssh_scheme and ":" not in credentials:
+    # Their user name alone is not a secret. In other URLs, it may be a token.
+    if login_scheme and ":" not in credentials:
         return match[0]
-    return f"{ssh_scheme}://{REDACTED_TEXT}@{host}"
+    return f"{login_scheme}://{REDACTED_TEXT}@{host}"
 
 
 def _starts_with_credentials(address: str) -> bool:
