@@ -134,7 +134,9 @@ _SECRET_PREFIXES = (
 )  # fmt: skip
 
 # `://` and the rest of a URL. Of all schemes, only those of SSH and MySQL are captured, as in `mysql+pymysql`.
-_URL_PATTERN = re.compile(r"(?P<login_scheme>(?:ssh|sftp|mysql(?:2|db|connector)?|mariadb)?)://(?P<address>(?>(?!://)[^\s\"'<>`\\])++)")
+_URL_PATTERN = re.compile(
+    r"(?P<login_scheme>(?:ssh|sftp|mysql(?:2|db|connector)?|mariadb)?)://(?P<address>(?>(?!://)[^\s\"'<>`\\])++)"
+)
 # A candidate for `user:password@host`.
 _ACCOUNT_PATTERN = re.compile(
     r"(?<![^\s\"'`=,(\[{])"  # at the start of the text, or after whitespace, a quote, a separator or a bracket

@@ -125,12 +125,12 @@ intent ───► applying ───► applied ───► verified
 | `reverting` | Repeat the revert. An unreachable platform keeps it in this state. | {PERIOD_S:g}s |
 | `watched` | Revert again if a check fails, and once the call can no longer arrive. | {PERIOD_S:g}s |
 | `failed` | The platform rejected the undo. Repeat it, or finish if the target is healthy. | {STUCK_PERIOD_S:g}s |
-| `partial` | Check the target, and finish once it is healthy. | {STUCK_PERIOD_S:g}s |
+| `partial` | Revert again, but only while the target is running. | {STUCK_PERIOD_S:g}s |
 | Ended, with a marker left | Delete the marker. | {PERIOD_S:g}s |
 
 A period starts when the previous step ends. After an hour of repeats, it is {SLOW_PERIOD_S:g}s. Once the platform has
-accepted an undo, retries only verify, because another undo could restart a crashing server or end someone else's fault.
-Neither is the failed rebuild of a scratch lab repeated. Another `revert` always repeats the undo.
+accepted an undo, no retry starts or resumes the target, which may be crashing or have someone else's fault. Nor is the
+failed rebuild of a scratch lab repeated. Another `revert` always repeats the undo.
 
 An unanswered call can take effect up to {MAX_PENDING_CALL_S:g}s later, plus a shutdown's grace period. That wait
 restarts whenever the platform is unreachable, because TCP delivers the call when the link returns. If the call is a

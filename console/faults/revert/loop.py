@@ -139,11 +139,12 @@ class RevertLoop:
         elif await self._claim(injection):
             self._tried_ids.add(injection.id)
             is_healthy = step is not Step.RETRY and await revert_procedure.is_healthy(lab, injection, self.pace)
+            is_due = step is Step.RETRY or is_healthy or await revert_procedure.can_undo_again(lab, injection)
             if not await self._is_unchanged(injection):
                 return
             if step is Step.WATCH and not is_healthy:
                 await self.revert_due([injection.id], LATE_CALL)
-            elif step is Step.RETRY or (step is Step.AWAIT_RECOVERY and is_healthy):
+            elif step is not Step.WATCH and is_due:
                 await self.revert([injection.id], "", on_undone=None if injection.state.undone else self.on_undone)
 
     async def _is_unchanged(self, injection: Injection) -> bool:

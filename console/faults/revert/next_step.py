@@ -19,7 +19,7 @@ class Step(Enum):
     REVERT = auto()
     RETRY = auto()  # Repeat a revert that was requested, but is not verified.
     WATCH = auto()  # Repeat the revert if the unanswered inject call has taken effect.
-    AWAIT_RECOVERY = auto()  # Finish the revert once the target is healthy.
+    AWAIT_RECOVERY = auto()  # Repeat the revert only while the target is running.
     DELETE_MARKER = auto()
 
 

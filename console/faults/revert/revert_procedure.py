@@ -39,6 +39,7 @@ from console.faults.kind import (
     read_undo,
 )
 from console.faults.lab import Lab, read_loop_time
+from console.faults.other_users.marker_evidence import is_up
 from console.faults.other_users.markers import release_markers
 from console.faults.pd.admin import build_identity, expect_cluster
 from console.faults.pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
@@ -129,7 +130,7 @@ async def revert_one(
     """Revert one injection in any state, including a partially applied one.
 
     Cluster and engine failures are reported in the result and never raised. A repeated revert keeps its original
-    reason. A retry has no `reason`. It leaves a stuck injection stuck until it succeeds, and repeats no accepted undo.
+    reason. A retry has no `reason`. It leaves a stuck injection stuck until it succeeds, and starts no server twice.
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
@@ -191,6 +192,17 @@ async def is_healthy(lab: Lab, injection: Injection, pace: RevertPace) -> bool:
     except TargetGoneError:
         return True
     return all(check.ok for check in checks)
+
+
+async def can_undo_again(lab: Lab, injection: Injection) -> bool:
+    """Return whether the accepted undo of a PARTIAL revert can be repeated, because it has no server to start."""
+    if injection.state is not InjectionState.PARTIAL or not injection.is_undo_accepted:
+        return False
+    try:
+        target = await lab.at_host(injection.host).inspect_instance(str(injection.undo.get("container", "")))
+    except PlatformError:
+        return False
+    return target is not None and is_up(target)
 
 
 async def find_early_end(lab: Lab, injection: Injection) -> str:
@@ -348,7 +360,8 @@ async def _undo_and_verify(
 ) -> Revert:
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
     is_repeat = recorder.injection.state.undone
-    skips_undo = recorder.skips_undo
+    was_undone = recorder.skips_undo
+    skips_undo = was_undone and not await can_undo_again(recorder.lab, recorder.injection)
     try:
         await recorder.record_start()
     except ConcurrentUpdateError:
@@ -368,7 +381,7 @@ async def _undo_and_verify(
                 return await _record_failure(recorder, kind, error)
 
         recorder.is_undone = True
-        if on_undone is not None and not skips_undo:
+        if on_undone is not None and not was_undone:
             on_undone(injection)
         await _raise_if_cluster_replaced(lab)  # verifying against a different cluster would be meaningless
         checks = await _verify_until_stable(recorder, kind, pace)

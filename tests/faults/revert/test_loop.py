@@ -39,7 +39,7 @@ class World:
         self.journal = Journal(db, self.id)
         self.audit = AsyncMock()
         self.is_cut = self.is_crashing = self.is_running = self.is_pd_cut = False
-        self.has_marker = True
+        self.has_marker = self.is_restored = True
         self.rejection: PlatformError | None = None
         self.warnings: list[str] = []
         self.tries: list[float] = []
@@ -56,8 +56,8 @@ class World:
         if self.is_cut:
             raise PlatformError("no response", retryable=True)
 
-    async def inspect_instance(self, _instance: str) -> str:
-        return "exists"
+    async def inspect_instance(self, _instance: str) -> SimpleNamespace:
+        return SimpleNamespace(running=self.is_running, paused=False, stopping=False)
 
     async def find_end(self, *_) -> str:
         return ""
@@ -67,13 +67,14 @@ class World:
         await self.list_reachable()
         if self.rejection:
             raise self.rejection
+        self.is_restored = True
         if not self.is_running:
             self.starts.append(read_loop_time())
             self.is_running = not self.is_crashing
 
     async def verify(self, *_) -> list[Check]:
         await self.list_reachable()
-        return [Check(self.is_running, "its state", final=False)]
+        return [Check(self.is_running and self.is_restored, "its state", final=False)]
 
     async def release_markers(self, *_) -> bool:
         self.has_marker &= self.is_cut or self.is_pd_cut
@@ -173,6 +174,17 @@ async def test_revert_of_a_partial_injection_starts_the_server_again_despite_a_c
     await revert_procedure.request_revert(world.journal, await world.journal.get("x1"), "kill switch")
     await asyncio.sleep(60)
     world.is_cut = False
+    assert await world.read_state(after_s=15) == "reverted"
+
+
+@in_virtual_time
+async def test_undo_that_did_not_last_is_repeated_on_a_running_target(world) -> None:
+    """For example, another user's revert has moved the PD leader again."""
+    await world.inject(1)
+    world.start_host()
+    await asyncio.sleep(1.5)
+    world.is_restored = False
+    assert await world.read_state(after_s=42) == "partial"
     assert await world.read_state(after_s=15) == "reverted"
 
 
