@@ -47,6 +47,7 @@ class Watchdog:
         self._can_write = True
         self.registry = Registry(Journal(db, lab.id))
         self.loop = loop.RevertLoop(lab, db, self.registry, AuditTrail(db, "watchdog"), DETACHED_OWNER)
+        self.loop.revert_due = lambda ids, reason: self.loop.revert(ids, f"{reason}, so the watchdog reverts it")
 
     async def run(self, stop: asyncio.Event, idle_s: float) -> None:
         busy_at = time.monotonic()

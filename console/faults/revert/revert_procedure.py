@@ -243,6 +243,7 @@ class _ResultRecorder:
     def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
         self.lab = lab
         self.injection = injection  # as last read from or written to the journal
+        self.undo = read_undo(injection)  # one copy, because an undo can add evidence for the verification
         self._journal = journal
         self._reason = reason
         self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
@@ -371,7 +372,7 @@ async def _undo_and_verify(
 
     injection = recorder.injection
     lab = recorder.lab
-    undo = read_undo(injection)
+    undo = recorder.undo
     try:
         undo_pace = replace(pace, undo_s=pace.undo_s + kind.extra_revert_s)
         error = None if skips_undo else await _try_undo(recorder, kind, undo_pace)
@@ -468,7 +469,7 @@ async def _try_undo(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: 
     ConcurrentUpdateError.
     """
     lab = recorder.lab
-    undo = read_undo(recorder.injection)
+    undo = recorder.undo
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
     deadline = began + pace.undo_s
@@ -521,7 +522,7 @@ async def _verify_until_stable(recorder: _ResultRecorder, kind: FaultKind[Any, A
     A target that is healthy at the deadline must still complete `stable_s`, because it may be in a crash loop.
     """
     lab = recorder.lab
-    undo = read_undo(recorder.injection)
+    undo = recorder.undo
     undone_at = read_loop_time()
     deadline = undone_at + pace.verify_s
     healthy_since: float | None = None

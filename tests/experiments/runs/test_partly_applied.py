@@ -35,4 +35,4 @@ def test_failed_revert_of_failed_injection_is_reported(tmp_path: Path, monkeypat
 
     monkeypatch.setattr(_WorldControl, "kill", kill_and_fail)
     break_server_start(monkeypatch)
-    assert run_in_virtual_time(inject_and_revert()) == ("NOT_APPLIED", [Outcome.FAILED])
+    assert run_in_virtual_time(inject_and_revert()) == ("MAY_BE_ACTIVE", [Outcome.FAILED])

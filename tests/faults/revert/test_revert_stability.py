@@ -21,7 +21,7 @@ def test_target_that_starts_just_before_the_deadline_must_stay_healthy(healthy_s
         async def verify(*_args) -> list[Check]:
             return [Check(ok=0 <= read_loop_time() - starts_at < healthy_s, message="health", final=False)]
 
-        recorder = AsyncMock(lab=Mock(timeout_factor=1), injection=Injection("x1", "lab", "kill", ()))
+        recorder = AsyncMock(lab=Mock(timeout_factor=1), undo={}, injection=Injection("x1", "lab", "kill", ()))
         return await _verify_until_stable(recorder, Mock(verify=verify), RevertPace())
 
     assert all(check.ok for check in run_in_virtual_time(verify_revert())) is is_verified
