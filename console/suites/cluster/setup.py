@@ -52,7 +52,10 @@ async def build_proxy_fix(lab: Lab) -> str:
         return ""
     addresses = sorted(ports, key=natural_sort_key)
     backends = [Backend(f"tidb{number}", address, ports[address]) for number, address in enumerate(addresses)]
-    lines = list_server_lines(backends, has_http_check=True, has_tls=lab.pd.tls.scheme == "https")
+    has_tls = lab.pd.tls.scheme == "https"
+    lines = list_server_lines(backends, has_http_check=True, has_tls=has_tls)
+    if has_tls:
+        lines.append("# If TiDB sets cluster-verify-cn, each server line also needs: crt CLIENT_CERT_AND_KEY.pem")
     return "\n".join(lines) if backends else ""
 
 
