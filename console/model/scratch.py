@@ -120,6 +120,15 @@ class ScratchSpec(Struct, frozen=True):
         return self.list_chosen(PROXY_SCOPE).get(HEALTH_CHECK_KEY) == "http"
 
     @property
+    def proxy_settings(self) -> tuple[str, ...]:
+        """The effective proxy settings, as `proxy.KEY=VALUE`."""
+        return tuple(f"{PROXY_SCOPE}.{key}={value}" for key, value in self.list_chosen(PROXY_SCOPE).items())
+
+    def replace_proxy_settings(self, settings: Sequence[str]) -> ScratchSpec:
+        kept = [text for text in self.settings if parse_setting(text).servers != PROXY_SCOPE]
+        return replace(self, settings=(*kept, *settings))
+
+    @property
     def process_names(self) -> tuple[str, ...]:
         """The names of all servers and the proxy."""
         return (*self.server_names, *self.proxy_names)

@@ -1,4 +1,4 @@
-"""Starts and removes scratch labs, keeping the journal and the audit log up to date.
+"""Starts, reconfigures and removes scratch labs, keeping the journal and the audit log up to date.
 
 A temporary lab is also removed if its console dies. When run as a module, this is the process that waits for the
 console to exit and then removes the lab.
@@ -12,7 +12,7 @@ import fcntl
 import os
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
 from msgspec import to_builtins
 
@@ -34,11 +34,16 @@ from console.faults.scratch.record import (
 from console.settings import get_state_dir
 from console.storage.audit_log import audit
 from console.storage.database import DATABASE_FILE, open_database
+from console.storage.labs import has_run_in_progress, list_labs, list_labs_with_live
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 
 from .crash_recovery.offline_revert import close_removed_lab, revert_faults_of
 
 OWNER_FILE = "owner"  # in a temporary lab's directory; locked by its console
+
+
+class LabBusyError(Exception):
+    """A scratch lab cannot be changed now. The message says why, and what to do."""
 
 
 async def start_lab(request: ScratchRequest, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
@@ -92,6 +97,37 @@ async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s:
     )
     async with lock_lab(record.name):
         return await lifecycle.build_lab(record, emit, timeout_s)
+
+
+async def change_proxy(name: str, settings: Sequence[str], emit: ProgressListener, timeout_s: float) -> ScratchRecord:
+    """Restart a lab's proxy with new settings. The servers and their data are not affected.
+
+    Raises LabBusyError, PlatformError, StorageError or OSError.
+    """
+    await _require_idle(name)
+    async with contextlib.AsyncExitStack() as stack:
+        try:
+            record = await stack.enter_async_context(lock_lab(name, waits=False))
+        except BlockingIOError as error:
+            raise LabBusyError("a consistency check or another command is using it; retry when that ends") from error
+        if record is None or record.is_ending or not record.is_ready:
+            raise LabBusyError("it is not running; remove it with `chaos-console down`")
+        await _audit("scratch-proxy", name, previous=record.spec.proxy_settings, settings=settings)
+        try:
+            return await lifecycle.reconfigure_proxy(record, settings, emit, timeout_s)
+        except BaseException as error:
+            await _audit("scratch-proxy-failed", name, error=str(error) or "interrupted")
+            raise
+
+
+async def _require_idle(name: str) -> None:
+    """Raise LabBusyError during a run or a fault, whose client impact would include the dropped connections."""
+    async with open_database(get_state_dir()) as db:
+        for lab in await list_labs(db):
+            if lab.project == name and await has_run_in_progress(db, lab.id):
+                raise LabBusyError("a test or experiment is running; retry when it ends")
+        if any(lab.project == name for lab in await list_labs_with_live(db)):
+            raise LabBusyError("a fault is active; retry when it ends, or run `chaos-console revert`")
 
 
 async def remove_lab(name: str) -> list[str]:

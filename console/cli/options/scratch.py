@@ -13,6 +13,7 @@ import click
 from msgspec import Struct
 
 from console.cli.common import CommandError
+from console.faults.scratch.evidence import format_up_command
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import ScratchRecord, check_records, find_running_record, read_record
@@ -271,9 +272,14 @@ def describe_lab(record: ScratchRecord) -> str:
 
 
 async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
-    """Start a persistent scratch lab for `up --scratch`. Raises CommandError."""
+    """Start a persistent scratch lab for `up --scratch`, or change its proxy settings. Raises CommandError."""
     if (existing := find_running_record()) is not None:
+        if request.changes_only_proxy(existing):
+            return await _change_proxy(existing.name, request.spec.proxy_settings, timeout_s)
         message = f"scratch lab {existing.name} already exists; `chaos-console down` removes it and its data"
+        if request.spec.proxy_settings and existing.spec.proxy_names:
+            spec = existing.spec.replace_proxy_settings(request.spec.proxy_settings)
+            message += f"; to change only its proxy, run `{format_up_command(replace(existing, spec=spec))}`"
         raise CommandError(message, ExitCode.REFUSED)
     with report_failure("failed to start the scratch lab"):
         await scratch_labs.remove_abandoned_labs()
@@ -283,6 +289,17 @@ async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
         host, port = split_address(record.sql_endpoint)
         click.echo(f"connect with: mysql --host {host} --port {port} --user root test")
     click.echo("commands now use this lab by default; `chaos-console down` removes it and its data")
+    return ExitCode.OK
+
+
+async def _change_proxy(name: str, settings: Sequence[str], timeout_s: float) -> int:
+    try:
+        with report_failure("failed to change the proxy settings"), keep_owner(get_state_dir()):
+            record = await scratch_labs.change_proxy(name, settings, build_progress_printer(), timeout_s)
+    except scratch_labs.LabBusyError as error:
+        raise CommandError(f"cannot restart the proxy of scratch lab {name}: {error}", ExitCode.REFUSED) from error
+    click.echo(f"restarted HAProxy at {record.sql_endpoint} with {', '.join(settings) or 'the default settings'}")
+    click.echo(f"scratch lab {name} kept its servers and data; SQL clients must reconnect")
     return ExitCode.OK
 
 

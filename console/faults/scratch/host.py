@@ -61,6 +61,10 @@ class ScratchHost(ABC):
         """Start TiDB servers or the proxy, without waiting for readiness. Call this after `start_servers`."""
 
     @abstractmethod
+    async def replace_proxy(self, record: ScratchRecord) -> None:
+        """Kill the proxy if it is running, and start one with the record's settings, without waiting for readiness."""
+
+    @abstractmethod
     async def destroy_servers(self, record: ScratchRecord) -> None:
         """Kill all servers and delete their data. This is idempotent."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
@@ -33,6 +34,17 @@ class ScratchRequest(Struct, frozen=True):
     platform: str = ""  # empty to use the first platform that has the programs
     programs: str = ""  # the binary directory; empty for the platform's default
     needs_host_access: bool = False  # an app on this host will connect to the servers
+
+    def changes_only_proxy(self, record: ScratchRecord) -> bool:
+        """Return whether this describes an existing lab, apart from the proxy settings that either of them has."""
+        folder = os.path.dirname(record.programs["tikv"])
+        has_same_programs = not self.programs or os.path.realpath(self.programs) == os.path.realpath(folder)
+        return (
+            self.platform in ("", record.platform)
+            and has_same_programs
+            and bool(self.spec.proxy_settings or record.spec.proxy_settings)
+            and self.spec.replace_proxy_settings(()) == record.spec.replace_proxy_settings(())
+        )
 
 
 def get_host(record: ScratchRecord) -> ScratchHost:
@@ -110,6 +122,37 @@ async def _complete_start(record: ScratchRecord, pd: PdClient, emit: ProgressLis
             await get_host(record).start_sql_layer(record, names)
             started += names
             await _wait_for(partial(find_missing, record), record, started, emit, timeout_s)
+
+
+async def reconfigure_proxy(
+    record: ScratchRecord, settings: Sequence[str], emit: ProgressListener, timeout_s: float
+) -> ScratchRecord:
+    """Restart only the proxy with new settings, and save them. If that fails, restart it with the previous ones.
+
+    The caller must hold the lab's lock. Raises PlatformError or OSError.
+    """
+    changed = replace(record, spec=record.spec.replace_proxy_settings(settings))
+    try:
+        await _restart_proxy(changed, emit, timeout_s)
+        return write_record(changed)
+    except (PlatformError, OSError, asyncio.CancelledError) as error:
+        cause = str(error) or "interrupted"
+        try:
+            await _restart_proxy(record, emit, timeout_s)
+        except (PlatformError, OSError) as restore_error:
+            raise PlatformError(f"{cause}; the previous settings also failed: {restore_error}") from error
+        if isinstance(error, asyncio.CancelledError):
+            raise
+        raise PlatformError(f"{cause}; HAProxy is running with its previous settings") from error
+
+
+async def _restart_proxy(record: ScratchRecord, emit: ProgressListener, timeout_s: float) -> None:
+    host = get_host(record)
+    try:
+        await host.replace_proxy(record)
+        await _wait_for(partial(find_missing_endpoint, record), record, (PROXY_NAME,), emit, timeout_s)
+    finally:
+        await host.finish_start(record)
 
 
 async def _wait_for(

@@ -192,11 +192,12 @@ def write_record(record: ScratchRecord) -> ScratchRecord:
 
 
 @contextlib.asynccontextmanager
-async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[ScratchRecord | None]:
+async def lock_lab(name: str, *, is_shared: bool = False, waits: bool = True) -> AsyncIterator[ScratchRecord | None]:
     """Lock a lab against rebuilds and removal, and yield its current record, or None if it is not a scratch lab.
 
     Args:
         is_shared: Take a shared lock, for callers that only use the lab.
+        waits: If False, raise BlockingIOError instead of asking the current holder to release the lock.
     """
     descriptor = None
     if NAME_PATTERN.fullmatch(name):
@@ -207,6 +208,8 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
         return
     try:
         while not try_lock(descriptor, is_shared=is_shared):
+            if not waits:
+                raise BlockingIOError(f"{name} is locked")
             if not is_shared:
                 with contextlib.suppress(OSError):  # The lock holder may have just removed the lab.
                     refuse_link(get_lab_folder(name) / WANTED_FILE).touch()

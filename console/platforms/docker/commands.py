@@ -45,6 +45,9 @@ MAX_LISTED_CONTAINERS = 3  # in the error about containers that `down` left behi
 def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, lab_args: LabArgs) -> int:
     """Start the lab and wait until it is ready.
 
+    To change a running scratch lab's proxy, repeat its command with --set proxy.health-check=http or tcp. Only HAProxy
+    restarts.
+
     \b
     Examples:
       chaos-console up

@@ -34,7 +34,7 @@ from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
 from .engine.project import ComposeProject, read_container_facts
 from .faults.helper import HelperSpec, run_once
-from .fixed_addresses import provide_network
+from .fixed_addresses import find_own_address, provide_network
 from .images import provide_helper, pull_missing
 from .lab import ADDRESS_LABEL, DockerLab
 
@@ -108,6 +108,16 @@ class DockerScratchHost(ScratchHost):
     async def start_sql_layer(self, record: ScratchRecord, names: Sequence[str]) -> None:
         async with _open_engine(record.address) as engine:
             await _start_all(engine, (_name_container(record, name) for name in names))
+
+    async def replace_proxy(self, record: ScratchRecord) -> None:
+        """Recreate the container, because its config is in an environment variable."""
+        name = _name_container(record, PROXY_NAME)
+        async with _open_engine(record.address) as engine:
+            addresses = await _read_tidb_addresses(engine, record)
+            for row in await engine.list_containers({scratch_proxy.PROXY_LABEL: record.name}):
+                await engine.remove(str(row["Id"]), with_volumes=True)
+            await scratch_proxy.create_container(engine, record, name, addresses)
+            await engine.start(name)
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:
@@ -198,6 +208,18 @@ async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Ma
         await scratch_proxy.create_container(engine, record, _name_container(record, PROXY_NAME), addresses)
     await _start_all(engine, (ids[server] for server in (*MEMBER_NAMES, *record.spec.store_names)))
     return tuple(ids.values())
+
+
+async def _read_tidb_addresses(engine: Engine, record: ScratchRecord) -> dict[str, str]:
+    """Return the static address of each TiDB server, or an empty mapping if they advertise names."""
+    addresses = {}
+    for server in record.spec.tidb_names:
+        facts = await read_container_facts(engine, _name_container(record, server))
+        if facts is None:
+            raise EngineError(f"the container of {server} no longer exists")
+        if address := await find_own_address(engine, record.name, facts):
+            addresses[server] = address
+    return addresses
 
 
 async def _start_all(engine: Engine, containers: Iterable[str]) -> None:

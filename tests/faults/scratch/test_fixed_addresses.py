@@ -26,6 +26,7 @@ from console.platforms.docker.faults import scale_out, shaping
 from console.platforms.docker.lab import DockerLab
 from console.tikv.address import resolve_component
 from console.tikv.command_line import list_advertised_addresses
+from console.util.structs import replace
 
 LAB = "scratch-abcdef"
 SPEC = InjectionSpec("test", params={}, duration_s=60)
@@ -33,6 +34,8 @@ SPEC = InjectionSpec("test", params={}, duration_s=60)
 
 class StubEngine:
     """An engine with one network. It offers the subnet 172.18.0.0 first, then 172.19.0.0, and so on."""
+
+    where = EngineEndpoint("unix:///x.sock", "test")
 
     def __init__(
         self, *, subnet_conflicts: int = 0, prefix_length: int = 16, has_ranges: bool = True, refusal: str = ""
@@ -63,7 +66,7 @@ class StubEngine:
 
     async def create(self, name: str, image: str, command: list[str], body: dict[str, Any]) -> str:
         assert name not in self.containers
-        settings = {"Networks": body["NetworkingConfig"]["EndpointsConfig"]}
+        settings = {"Networks": body.get("NetworkingConfig", {}).get("EndpointsConfig", {})}
         config = {**body, "Cmd": command}
         self.containers[name] = {"Id": name, "Name": f"/{name}", "Config": config, "NetworkSettings": settings}
         return name
@@ -76,12 +79,15 @@ class StubEngine:
         labeled = [name for name, each in self.containers.items() if labels.keys() <= each["Config"]["Labels"].keys()]
         return [{"Id": name, "Names": [f"/{name}"]} for name in labeled]
 
+    async def inspect(self, name: str, *, urgent: bool) -> dict[str, Any]:
+        return self.containers[name]
+
     async def remove(self, name: str, *, with_volumes: bool) -> None:
         del self.containers[name]
 
     def list_servers(self) -> list[InstanceFacts]:
         """Return the containers as a real engine shows stopped ones: without `IPAddress`."""
-        return [parse_container(each, EngineEndpoint("unix:///x.sock", "test")) for each in self.containers.values()]
+        return [parse_container(each, self.where) for each in self.containers.values()]
 
 
 async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
@@ -162,3 +168,25 @@ async def test_added_store_gets_unused_host(has_ranges: bool, host: str) -> None
     lab = cast("DockerLab", SimpleNamespace(engine=engine, pd_queries=queries))
     spec = InjectionSpec("test", params={}, duration_s=60, others=tuple(servers))
     assert await scale_out._choose_host(lab, servers[-1], spec, LAB) == host
+
+
+@pytest.mark.parametrize(("has_ranges", "host"), [(True, "172.18.0.7"), (False, "tidb1")], ids=["static IPs", "names"])
+async def test_replaced_proxy_keeps_its_backends_and_port(
+    has_ranges: bool, host: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine = StubEngine(has_ranges=has_ranges)
+    monkeypatch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
+    spec = ScratchSpec(stores=1, tidb=2)
+    ports = dict.fromkeys(spec.process_names, ServerPorts(1, 2))
+    record = ScratchRecord(LAB, "docker", spec, ports, dict.fromkeys((*spec.kinds, "haproxy"), "image"), address="")
+    await scratch_host.DockerScratchHost().start_servers(record)
+    servers = dict(engine.containers)
+    old_proxy = servers.pop(f"{LAB}-haproxy-1")["Config"]
+
+    changed = replace(record, spec=spec.replace_proxy_settings(["proxy.health-check=http"]))
+    await scratch_host.DockerScratchHost().replace_proxy(changed)
+
+    proxy = engine.containers[f"{LAB}-haproxy-1"]["Config"]
+    assert f"server tidb1 {host}:4000 check port 10080" in proxy["Env"][0]
+    assert proxy["HostConfig"] == old_proxy["HostConfig"]
+    assert all(engine.containers[name] is server for name, server in servers.items())

@@ -114,6 +114,11 @@ class ProcessScratchHost(ScratchHost):
         for name in names:
             await asyncio.to_thread(_start_server, record, name)
 
+    async def replace_proxy(self, record: ScratchRecord) -> None:
+        await asyncio.to_thread(_kill_processes, record, only=PROXY_NAME)
+        await asyncio.to_thread(remove_tree, get_data_folder(record, PROXY_NAME))
+        await self.start_sql_layer(record, (PROXY_NAME,))
+
     async def destroy_servers(self, record: ScratchRecord) -> None:
         await asyncio.to_thread(_kill_processes, record)
         await asyncio.to_thread(remove_tree, record.folder / DATA_FOLDER)
@@ -278,13 +283,14 @@ def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
     return processes
 
 
-def _kill_processes(record: ScratchRecord) -> None:
-    """Kill the lab's processes, and wait until their threads have exited and their ports are free."""
+def _kill_processes(record: ScratchRecord, only: str | None = None) -> None:
+    """Kill the lab's processes, or `only` one server, and wait until their threads have exited and ports are free."""
     deadline = time.monotonic() + DEADLINE_S
     survivors: set[psutil.Process] = set()
     while True:
+        running = [process for process, server in _map_processes(record).items() if only in (None, server)]
         # A dying process loses its command line, so the previous survivors are checked as well.
-        candidates = (*survivors, *_map_processes(record))
+        candidates = (*survivors, *running)
         survivors = {process for process in candidates if _holds_files(process)}
         if not survivors:
             return
