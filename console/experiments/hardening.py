@@ -23,7 +23,7 @@ from .run_state import RunState
 
 _ADVICE_BY_METRIC = {
     "throughput": "balance leaders before the fault: fewer leaders per store shorten the stall",
-    "throughput_after": "look for leaders that did not move back: `pd-ctl scheduler show`, balance-leader-scheduler",
+    "throughput_after": "look for leaders that did not move back: `chaos-console status` counts them by store",
     "errors": "retry idempotent operations, with a backoff longer than the election timeout",
     "latency": "set client timeouts: an unresponsive peer costs a full timeout, while a dead one fails fast",
     "latency_late": "evict leaders from slow stores: evict-slow-store-scheduler does this automatically",
@@ -36,11 +36,11 @@ _ADVICE_BY_METRIC = {
     "detection": "probe the stores directly: PD reports a dead store only after 20s",
     "stores": "run one more store than replicas so that PD can re-replicate",
     "spare_stores": "run one more store than replicas so that PD can re-replicate",
-    "short_regions": "look for unrecovered replicas: `pd-ctl region check miss-peer` and `down-peer`",
-    "lost_replicas": "PD moves 15 replicas per minute to a store: raise `store limit` or the fault duration",
+    "short_regions": "look for unrecovered replicas: `chaos-console regions` lists each region's peers",
+    "lost_replicas": "PD moves 15 replicas per minute to a store: raise PD's store limit or the fault duration",
     "logged_secrets": "keep credentials out of the client log, and rotate the exposed ones",
     "cpu": "add a store or CPU cores: the remaining stores must absorb the load of a failed one",
-    "moving": "speed up rebalancing: raise `store limit` if the client impact is acceptable",
+    "moving": "speed up rebalancing: raise PD's store limit if the client impact is acceptable",
     "members": "five PD members tolerate two failures; three tolerate one",
     "affected": "separate the failure domains: non-target components also failed",
     "violations": "use leader reads where stale values matter; if the check already did, report its history to TiKV",

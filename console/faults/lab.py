@@ -18,11 +18,13 @@ from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, PROXY_FORBIDS
 from console.model.platform import PlatformError, load_traits
 from console.model.retry import RETRY_TIMEOUT_S, Backoff
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.monitor.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
 from console.monitor.observe.instance_source import SourceSink, poll_instances
 from console.settings import Settings
 from console.tikv.address import PD_PORT
-from console.tikv.pd_client import PdClient
+from console.tikv.pd_client import NO_MEMBER, PdClient
+from console.tikv.pd_curl import build_direct_endpoint
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .pd_queries import MEMBERS_CACHE_S, PdQueries
@@ -241,6 +243,18 @@ class Lab(SharedRequests, ABC):
         if url is not None:
             self.pd.tls.add_names(url, instance.addresses)
         return url
+
+    def build_pd_endpoint(self, member: str, url: str) -> PdEndpoint:
+        """Return how the user's shell can reach the PD member that the console reaches at `url`."""
+        return build_direct_endpoint(url, self.pd.tls)
+
+    async def find_pd_endpoint(self) -> PdEndpoint:
+        """Return how the user's shell can reach the PD member that last responded. Raises PlatformError."""
+        urls = await self.pd.members()
+        if not urls:
+            raise PlatformError(NO_MEMBER.message)
+        member = self.pd.sort_members(urls)[0]
+        return self.build_pd_endpoint(member, urls[member])
 
     def load_tls(self, settings: Settings) -> TlsAccess:
         """Load the certificates for `open_port` connections into a new, unshared TLS context. Raises TlsError."""

@@ -22,6 +22,7 @@ from .load_tool import LoadToolState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .servers.domains import LabelPairs
+from .servers.pd_endpoint import PdEndpoint
 from .sql.error_codes import ErrorCodes
 from .sql.sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
@@ -155,6 +156,7 @@ class Instance(Struct, frozen=True):
     labels: Mapping[str, str] = EMPTY_MAPPING
     image: str = ""
     addresses: tuple[str, ...] = ()  # each is `host` or `host:port`
+    advertised_ip: str = ""  # set if its command line advertises an IP address instead of a name
     host: str = ""  # set in multi-host labs
     zone: str = ""  # the host's zone
     site_labels: LabelPairs = ()  # its own location labels, such as `dc` and `zone`
@@ -521,6 +523,7 @@ class Cluster(Struct, frozen=True):
     observer: Observer = Observer()
     contact: Contact = Contact()
     platform: str = DEFAULT_PLATFORM
+    pd_endpoint: PdEndpoint = PdEndpoint()  # set by a live session, because recordings must never supply commands
     platform_notes: tuple[str, ...] = ()  # such as the servers that are not watched
     consistency: CheckState | None = None  # the running or most recent check
     earlier_checks: tuple[CheckState, ...] = ()  # oldest first

@@ -64,8 +64,9 @@ def _build_no_address(_options: GivenOptions) -> str:
 class Traits(Struct, frozen=True):
     """The platform properties that detection, diagnosis and the UI depend on.
 
-    Command templates can use the placeholders `{c}`, `{container}`, `{network}` and `{place}`. `{place}` is filled from
-    the `place` template, which uses `{host}` or `{namespace}` and is omitted if that value is unknown.
+    Command templates can use the placeholders `{c}`, `{container}`, `{network}`, `{ip_option}`, `{memory}` and
+    `{place}`. `{place}` is filled from the `place` template, which uses `{host}` or `{namespace}` and is omitted if
+    that value is unknown.
     """
 
     title: str  # display name of the platform source

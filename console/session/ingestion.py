@@ -8,6 +8,7 @@ from console.model.incidents.incident import Incident
 from console.model.observation import Observation
 from console.monitor.observe.record import TIME_DIGITS
 from console.monitor.observe.supervised_source import clean_observation
+from console.tikv.pd_curl import build_direct_endpoint
 
 from .diagnosis.verdict import find_earlier_start
 from .parts import SessionParts
@@ -35,6 +36,8 @@ class Ingestion:
         if self._parts.resources.recording is not None:
             self._parts.resources.recording.write(obs, cleaned=True)
         pipeline = self._parts.resources.pipeline
+        if obs.kind in ("tick", "members"):
+            self._choose_pd_endpoint()
         earlier_events = self._parts.timeline.events
         earlier_regions = pipeline.cluster.region_list
         has_changed = pipeline.feed(obs)
@@ -47,6 +50,20 @@ class Ingestion:
             self._follow_incidents()
         have_regions_moved = obs.kind == REGION_LIST_KIND and have_moved(earlier_regions, pipeline.cluster.region_list)
         self._parts.changes.note_change(news=have_regions_moved or self._parts.timeline.events is not earlier_events)
+
+    def _choose_pd_endpoint(self) -> None:
+        """Point the suggested commands at the PD leader. Any other member would only forward them to it."""
+        resources = self._parts.resources
+        directory = self._parts.sources.directory
+        if not directory.pd_urls:
+            return
+        leader = resources.pipeline.cluster.leader
+        member = leader if leader in directory.pd_urls else min(directory.pd_urls)
+        url = directory.pd_urls[member]
+        if resources.actor is None:
+            resources.pipeline.set_pd_endpoint(build_direct_endpoint(url, directory.tls))
+        else:
+            resources.pipeline.set_pd_endpoint(resources.actor.lab.build_pd_endpoint(member, url))
 
     def _report_incidents(self) -> None:
         for change in self._incidents.find_changes(self._parts.now(), (j.incident for j in self._parts.diagnosed)):

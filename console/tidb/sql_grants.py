@@ -15,16 +15,22 @@ from .sql_pool import SqlSession
 REQUIRED_PRIVILEGES = ("CREATE", "DROP", "SELECT", "INSERT", "UPDATE")
 MAX_GRANTS = 10_000
 _GRANT = re.compile(r"""GRANT (?P<privileges>[A-Z_, ]{1,2000}) ON [`"]?(?P<database>[^`"]{1,128})[`"]?\.\* TO """)
+_ACCOUNT = re.compile(r" TO ('[\w.-]{1,64}'@'[\w.%:/-]{1,255}')")
 _LIKE_TOKEN = re.compile(r"\\.|.")
 _GLOB_BY_WILDCARD = {"%": "*", "_": "?"}
 
 
 async def require_grants(session: SqlSession) -> None:
     """Raise SqlSetupError if the user lacks a privilege. TiDB's list includes those of the active roles."""
-    rows = await session.execute("SHOW GRANTS")
-    if missing := list_missing_privileges(str(row[0]) for row in rows[:MAX_GRANTS]):
-        remedy = f"run: GRANT ALL ON `{DATABASE_PREFIX}%`.* TO the user"
+    grants = [str(row[0]) for row in (await session.execute("SHOW GRANTS"))[:MAX_GRANTS]]
+    if missing := list_missing_privileges(grants):
+        remedy = f"as an administrator, run: GRANT ALL ON `{DATABASE_PREFIX}%`.* TO {_find_account(grants)}"
         raise SqlSetupError(f"the SQL user is denied {join_words(missing)} on the test databases; {remedy}")
+
+
+def _find_account(grants: Iterable[str]) -> str:
+    """Return the quoted `'user'@'host'` that the output of `SHOW GRANTS` is for, or a placeholder."""
+    return next((match[1] for grant in grants if (match := _ACCOUNT.search(grant))), "USER")
 
 
 def list_missing_privileges(grants: Iterable[str]) -> list[str]:

@@ -118,8 +118,7 @@ class PdClient:
         """
         response = NO_MEMBER
         members = await self.members()
-        last_member_first = sorted(members, key=lambda name: (name != self._last_member, name))
-        for name in last_member_first:
+        for name in self.sort_members(members):
             if cluster_id and (check_failure := await self._check_member(name, members[name], cluster_id, deadline_s)):
                 response = check_failure
                 if response.error == OTHER_CLUSTER:
@@ -132,6 +131,10 @@ class PdClient:
                 self._last_member = name
                 return response
         return response
+
+    def sort_members(self, names: Iterable[str]) -> list[str]:
+        """Return member names in the order to try them: the last one that responded comes first."""
+        return sorted(names, key=lambda name: (name != self._last_member, name))
 
     async def _check_member(
         self, member: str, url: str, cluster_id: str, deadline_s: float | None

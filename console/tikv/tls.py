@@ -6,6 +6,7 @@ enough.
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
@@ -38,6 +39,7 @@ class TlsAccess:
     context: ssl.SSLContext | None = None  # None without TLS
     # Overrides the name to verify, for certificates that contain neither the address nor an instance name.
     server_name: str | None = None
+    curl_options: tuple[str, ...] = ()  # select the same certificate files
     _names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False, repr=False)
 
     @property
@@ -60,6 +62,10 @@ class TlsAccess:
             right_before = self._names.get(url, ())[:1]
             hosts = dict.fromkeys((*right_before, get_host(url), *map(get_host, names)))
             self._names[url] = tuple(hosts)[:MAX_NAMES]
+
+    def get_name(self, url: str) -> str:
+        """Return the name that last matched the certificate at a URL, or else the first one to try."""
+        return self.server_name or self._names.get(url, (get_host(url),))[0]
 
     async def connect_by_name(self, url: str, connect: Callable[[str], Awaitable[T]]) -> T:
         """Call `connect` with each candidate name for a URL until one matches the certificate, and return the result.
@@ -127,4 +133,6 @@ def load_tls(ca: str | None, cert: str | None, key: str | None, server_name: str
         raise TlsError(f"{file}: {error.reason or error}") from error
     except OSError as error:
         raise TlsError(f"{file}: {error.strerror or error}") from error
-    return TlsAccess(context, server_name or None)
+    files = {"--cacert": ca, "--cert": cert, "--key": key} if cert and key else {"--cacert": ca}
+    curl_options = [word for option, path in files.items() if path for word in (option, os.path.abspath(path))]
+    return TlsAccess(context, server_name or None, tuple(curl_options))

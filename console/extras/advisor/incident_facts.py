@@ -8,6 +8,7 @@ from console.model.fault_types import FAULTS
 from console.model.incidents.diagnosis import Diagnosis, SuggestedAction
 from console.model.incidents.incident import Incident
 from console.model.session.session_api import UnavailableError
+from console.monitor.diagnose.commands import KnownComponent, fill_commands
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.util.formatting import format_utc_minute
 
@@ -190,17 +191,11 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
 
 def _build_runbook(kind: str) -> Fact:
     advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
-    placeholders = {
-        "c": "COMPONENT",
-        "container": "CONTAINER",
-        "network": "NETWORK",
-        "store_id": "STORE_ID",
-        "place": "",
-    }
+    placeholders = KnownComponent("COMPONENT", "CONTAINER", store_id="STORE_ID", network="NETWORK")
     steps = [
         f"Confirm the diagnosis. {advice.confirm}",
-        advice.action.format(**placeholders),
-        *(f"`{command.format(**placeholders)}`" for command in advice.commands),
+        advice.action.format(c=placeholders.name),
+        *(f"`{command}`" for command in fill_commands(advice, placeholders)),
         "Verify recovery: wait until the header is GREEN and throughput is back to baseline.",
     ]
 

@@ -35,6 +35,7 @@ from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.labs.lab_sizing import STORE_LIMIT_BYTES, USAGE_KEY, MemoryBudget, build_store_defaults
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
+from console.tikv.pd_curl import format_pd_curl
 from console.util.finite_number import parse_int
 from console.util.formatting import pluralize
 from console.util.input.shapes import read_list, read_mapping
@@ -227,9 +228,10 @@ async def _require_removable_store(lab: Lab, address: str) -> None:
     """Raise PlatformError unless a store can be added at this address and later be removed without side effects."""
     stores = await _list_stores(lab)
     if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
+        remedy = format_pd_curl(await lab.find_pd_endpoint(), "DELETE", "/stores/remove-tombstone")
         raise PlatformError(
             f"PD can only remove all tombstones at once, and one exists for store {', '.join(tombstones)}; remove it "
-            "with `pd-ctl store remove-tombstone` or `tiup cluster prune`"
+            f"with `{remedy}`, or `tiup cluster prune` if TiUP manages it"
         )
 
     voter_count = (await lab.pd_queries.read_placement()).most_voters

@@ -35,7 +35,16 @@ from .marker_evidence import (
     may_be_starting,
     select_limits,
 )
-from .markers import KEY_PREFIX, Marker, lacks_marker_api, read_markers, release_markers, request_markers, write_marker
+from .markers import (
+    KEY_PREFIX,
+    Marker,
+    format_purge_command,
+    lacks_marker_api,
+    read_markers,
+    release_markers,
+    request_markers,
+    write_marker,
+)
 
 CHECK_TIMEOUT_S = 20.0
 MAX_MARKING_S = 60.0  # from planning until the platform call, which includes starting the watchdog
@@ -226,8 +235,9 @@ async def _read_for_check(lab: Lab, check: LabCheck) -> list[Marker]:
         messages.append(describe_unchecked(lab.project, f"cannot read fault markers from {error}"))
         return []
     if unread_count:
-        reason = f"PD's etcd has {pluralize(unread_count, 'unreadable key')} under {KEY_PREFIX}; delete with etcdctl"
-        check.errors.append(describe_unchecked(lab.project, reason))
+        reason = f"PD's etcd has {pluralize(unread_count, 'unreadable key')} under {KEY_PREFIX}"
+        remedy = f"when no fault is active, run `{format_purge_command(await lab.find_pd_endpoint())}`"
+        check.errors.append(f"{describe_unchecked(lab.project, reason)}; {remedy}")
     return markers
 
 

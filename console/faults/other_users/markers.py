@@ -17,7 +17,9 @@ import msgspec
 
 from console.faults.lab import Lab
 from console.model.platform import PlatformError
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.tikv.pd_client import PdClient
+from console.tikv.pd_curl import format_pd_curl
 from console.util.finite_number import parse_int
 from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
@@ -98,6 +100,12 @@ async def request_markers(pd: PdClient) -> tuple[list[Marker], int]:
 async def delete_marker(lab: Lab, injection_id: str) -> None:
     """Raises PlatformError."""
     await _request_etcd(lab.pd, "deleterange", {"key": _encode(KEY_PREFIX + injection_id)})
+
+
+def format_purge_command(endpoint: PdEndpoint) -> str:
+    """Return the shell command that deletes every key under `KEY_PREFIX`, including the markers of active faults."""
+    keys = {"key": _encode(KEY_PREFIX), "range_end": _encode(_KEYS_END)}
+    return format_pd_curl(endpoint, "POST", "/v3/kv/deleterange", keys, api="")
 
 
 async def release_markers(lab: Lab, injection_ids: Collection[str]) -> bool:

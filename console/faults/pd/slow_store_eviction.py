@@ -22,6 +22,7 @@ from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.health.health_problems import SLOW_SCORE, may_be_held
 from console.model.platform import PlatformError
+from console.tikv.pd_curl import format_pd_curl
 from console.tikv.pd_responses import reduce_slow_stores
 from console.util.finite_number import parse_int
 
@@ -130,10 +131,10 @@ async def describe_any_eviction(lab: Lab, undo: Undo | None = None) -> str:
         return f"PD marked {store['component']} as slow and probably keeps its leaders evicted for a few minutes"
     end = datetime.fromtimestamp(time.time() + scheduler.recovery_s, UTC)
     verb = "probably keeps" if scheduler.omits_evicted_stores else "keeps"
+    remedy = format_pd_curl(await lab.find_pd_endpoint(), "POST", f"{CONFIG_PATH}/config", {"recovery-duration": 60})
     return (
         f"PD marked {store['component']} as slow and {verb} its leaders evicted until {end:%H:%M}Z or a few minutes "
-        f"later. To cancel sooner, run `pd-ctl scheduler config {SCHEDULER} set recovery-duration 60`, "
-        f"and set it back to {scheduler.recovery_s} once the store has leaders"
+        f"later. To cancel sooner, run `{remedy}`, and set it back to {scheduler.recovery_s} once the store has leaders"
     )
 
 

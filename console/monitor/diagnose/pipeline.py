@@ -16,10 +16,12 @@ from console.model.impact_periods import ImpactType
 from console.model.incidents.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.observation import Observation
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.model.vocabulary import FaultType, Trait
 from console.monitor.detect import Detection
 from console.monitor.impact.attribution import FaultSpan, is_settled, summarize_faults
 from console.monitor.impact.measurement import ImpactLog, affects_clients, is_workload_replaced
+from console.util.structs import replace
 
 from .narrative import diagnose
 from .quorum_loss import has_outlasted_quorum_loss, lead_with_quorum_loss
@@ -140,6 +142,11 @@ class DiagnosisPipeline:
         """Advance time to `t`, and return whether an incident or its diagnosis changed."""
         has_changed = self.detection.advance(t)
         return self._evaluate_incidents(has_changed)
+
+    def set_pd_endpoint(self, endpoint: PdEndpoint) -> None:
+        """Set the endpoint that the commands in later diagnoses use."""
+        if endpoint != self.cluster.pd_endpoint:
+            self.detection.cluster = replace(self.cluster, pd_endpoint=endpoint)
 
     def set_known_start(self, incident: str, t: float) -> None:
         """Set the start time of an incident that predates the session. `t` is negative."""

@@ -13,6 +13,7 @@ from console.model.component import Role
 from console.model.crash import Crash, CrashLog
 from console.model.observation import Observation, read_network_event
 from console.model.servers.domains import select_site_labels
+from console.tikv.address import get_host
 from console.tikv.names import extract_service_name, guess_role
 from console.util.finite_number import read_finite
 from console.util.input import caps
@@ -107,6 +108,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
     limits = row.get("limits")
     labels = row.get("labels")
     addresses = row.get("addresses")
+    advertised_ips = read_list(row.get("advertised_ips"))
 
     exit_code = row.get("exit_code")
     if not isinstance(exit_code, int):
@@ -127,6 +129,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
         limits=_read_limits(limits) if isinstance(limits, Mapping) else base.limits,
         labels=dict(labels) if isinstance(labels, Mapping) else base.labels,
         addresses=tuple(map(str, addresses)) if isinstance(addresses, list) else base.addresses,
+        advertised_ip=get_host(str(advertised_ips[0])) if advertised_ips else "",
         recreated_at=t if was_recreated else base.recreated_at,
         host=str(row.get("host") or base.host),
         zone=str(row.get("zone") or base.zone),

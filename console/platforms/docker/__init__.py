@@ -29,9 +29,9 @@ TRAITS = Traits(
     shows_networks=True,
     shows_usage=True,
     commands={
-        Action.CONNECT: "docker network connect --alias {c} {network} {container}{place}",
+        Action.CONNECT: "docker network connect --alias {c}{ip_option} {network} {container}{place}",
         Action.LIFT_CPU_LIMIT: "docker update --cpu-quota -1 {container}{place}",
-        Action.RAISE_MEMORY_LIMIT: "docker update --memory 2g --memory-swap 2g {container}{place}",
+        Action.RAISE_MEMORY_LIMIT: "docker update --memory {memory} --memory-swap {memory} {container}{place}",
         Action.SHOW_LOG: "docker logs --tail 50 {container}{place}",
         Action.SHOW_LONG_LOG: "docker logs --tail 100 {container}{place}",
         Action.SHOW_USAGE: "docker stats --no-stream",

@@ -268,7 +268,7 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
     expected = _read_expected_runtime(daemon)
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
     if any(runtime != expected for runtime in runtimes):
-        remedy = f"helm upgrade chaos-mesh ... --set chaosDaemon.runtime={runtimes[0]}"
+        remedy = f"in the Chaos Mesh Helm values, set chaosDaemon.runtime={runtimes[0]} and its chaosDaemon.socketPath"
         return DoctorCheck("chaos-daemon", ok=False, message=text, remedy=remedy)
     return DoctorCheck("chaos-daemon", ok=True, message=text)
 

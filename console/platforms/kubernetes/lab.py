@@ -9,8 +9,10 @@ from typing import Any, ClassVar
 
 from console.faults.cluster_choice import list_clusters
 from console.faults.lab import Lab, ProcessControl, build_tls
+from console.model.component import Role
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.model.servers.store_return import SERVING_STATES
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.monitor.observe.instance_source import SourceSink
@@ -25,6 +27,8 @@ from .pods import parse_pod, to_kube_label
 from .source import PodSource
 
 _NO_PORT_FORWARD = "missing permission for pods/portforward; `doctor --kube` prints the rule"
+# TiDB Operator mounts a PD member's certificates here.
+_POD_TLS = "--cacert /var/lib/pd-tls/ca.crt --cert /var/lib/pd-tls/tls.crt --key /var/lib/pd-tls/tls.key"
 
 
 class KubeLab(Lab):
@@ -96,6 +100,14 @@ class KubeLab(Lab):
 
     async def observe(self, sink: SourceSink) -> None:
         await PodSource(self.pods, sink).run()
+
+    def build_pd_endpoint(self, member: str, url: str) -> PdEndpoint:
+        """Run curl in the member's pod, because `url` is a bridge that only this console can use."""
+        context = ("--context", self.pods.api.access.context) if self.pods.api.access.context else ()
+        tls = self.pods.bridge.tls
+        certificates = [] if tls.context is None else _POD_TLS.split()
+        curl = ("kubectl", *context, "-n", self.pods.namespace, "exec", member, "--", "curl", "-sS", *certificates)
+        return PdEndpoint(f"{tls.scheme}://127.0.0.1:{Role.PD.traits.port}", curl)
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
         try:

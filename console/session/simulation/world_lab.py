@@ -19,6 +19,7 @@ from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
 from console.model.fault import Availability, Fault
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.model.vocabulary import FaultType
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.instance_facts import InstanceFacts
@@ -69,6 +70,9 @@ class WorldLab(Lab):
     async def run_in_world(self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
         """Implement `WorldRunner`."""
         return await run_on_event_loop(start(self.world), self.advance_world, asyncio.sleep)
+
+    def build_pd_endpoint(self, member: str, url: str) -> PdEndpoint:
+        return PdEndpoint()  # The simulated servers have no ports.
 
     def read_wall(self) -> float:
         return self.clock.wall()

@@ -21,6 +21,7 @@ from console.model.servers.domains import DomainType
 from console.model.servers.locations import map_locations
 from console.tidb.sql_grants import require_grants
 from console.tidb.sql_probe import SqlProbe
+from console.tikv.pd_curl import format_pd_curl
 from console.util.structs import replace
 from console.workloads.app.command_line import uses_sql_endpoint
 
@@ -111,13 +112,14 @@ async def _list_evictions(harness: RunHarness) -> list[str]:
         async with asyncio.timeout(WARNINGS_TIMEOUT_S):
             slow_store = await describe_any_eviction(lab)
             evicted_ids = await list_evicted_stores(lab)
+            endpoint = await lab.find_pd_endpoint()
     except (PlatformError, TimeoutError) as error:
         return [f"PD did not report whether a store is evicted: {str(error) or 'timeout'}"]
     warnings = [slow_store] if slow_store else []
     for store in harness.session.cluster.stores.values():
         if store.pd is not None and store.pd.id in evicted_ids:
-            remedy = f"pd-ctl scheduler remove {EVICT_SCHEDULER}-{store.pd.id}"
-            warnings.append(f"PD is evicting the leaders of {store.name}. To cancel: {remedy}")
+            remedy = format_pd_curl(endpoint, "DELETE", f"/schedulers/{EVICT_SCHEDULER}-{store.pd.id}")
+            warnings.append(f"PD is evicting the leaders of {store.name}. To cancel, run `{remedy}`")
     return warnings
 
 

@@ -22,6 +22,7 @@ from console.faults.pd import slow_store_eviction
 from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, describe_eviction
 from console.model.fault import Outcome
 from console.model.platform import PlatformError
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.platforms.docker.engine import EngineError
 from tests.faults.environment import LabEnv, SimEnv
 from tests.faults.fixtures import Injector
@@ -37,6 +38,9 @@ class MockLab:
     def __init__(self, tikv1_id: int) -> None:
         self._store = tikv1_id
         self.pd_queries = self
+
+    async def find_pd_endpoint(self) -> PdEndpoint:
+        return PdEndpoint("http://pd0:2379")
 
     async def list_stores(self) -> list[dict[str, Any]]:
         return [{"id": self._store, "component": "tikv1"}]
@@ -56,7 +60,7 @@ def pd_evicts_store_7(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_warning_names_the_store_the_end_and_the_remedy() -> None:
     warning = await describe_eviction(MockLab(tikv1_id=7), TARGET)  # type: ignore[arg-type]
     assert "PD marked tikv1 as slow and keeps its leaders evicted until" in warning
-    assert "evict-slow-store-scheduler set recovery-duration 60" in warning
+    assert f"""`curl -d '{{"recovery-duration":60}}' http://pd0:2379/pd/api/v1{CONFIG_PATH}/config`""" in warning
     assert "set it back to 1800" in warning
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from console.model.incidents.diagnosis import Diagnosis
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.diagnose.signatures import load_signatures
 from console.sim.evaluate.flight import WARMUP_S
@@ -46,6 +47,7 @@ def diagnose_fault(fault: str, target: str) -> tuple[Diagnosis, Diagnosis]:
     """Stage a fault in the simulator, and return its diagnosis shortly before the revert and after the recovery."""
     world = World(ClusterSpec(seed=1, stores=3, regions=12, target=3000))
     pipeline = DiagnosisPipeline()
+    pipeline.set_pd_endpoint(PdEndpoint("http://pd0:2379"))
     world.advance(WARMUP_S)
     observer = SimObserver(world, pipeline.feed, style="session")
     world.advance(world.now + QUIET_S)

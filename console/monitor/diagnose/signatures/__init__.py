@@ -52,6 +52,7 @@ class Clue(StrEnum):
     NOWHERE = "nowhere"  # no component is known
 
 
+PD_METHODS = ("GET ", "POST ", "DELETE ")
 CLUE_WORDS = frozenset((*Symptom, *Clue))
 TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # selects template text when there is no real evidence
 
@@ -64,7 +65,8 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         during: The headline while the cause is active.
         after: The headline after the cause has ended.
         needs_any: Without one of these clues, the fault is only a possible cause of an `unknown` diagnosis.
-        commands: Commands for the user to copy. They are never run.
+        commands: Commands for the user to copy. They are never run. Each is an `Action`, or a PD API request in the
+            form `METHOD PATH [KEY=VALUE ...]`.
         confirm: How to confirm the diagnosis manually.
         probe: The read-only check that the console can run to confirm it.
         settle_s: How long an inferred diagnosis may still change.
@@ -83,7 +85,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     missing: Mapping[str, tuple[float, float]] = {}  # (weight, seconds until the clue counts as missing)
     needs_any: tuple[str, ...] = ()
     severity: Literal["info", "warning", "critical"] = "warning"
-    commands: tuple[str, ...] = ()  # each is an `Action` or a pd-ctl command
+    commands: tuple[str, ...] = ()
     risks: tuple[str, ...] = ()
     confirm: str = ""
     probe: Literal["", "state", "port", "metrics", "pd", "log"] = ""
@@ -112,7 +114,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         traits = traits or load_traits()
         commands = []
         for command in adapted.commands:
-            if command.startswith("pd-ctl "):
+            if command.startswith(PD_METHODS):
                 commands.append(command)
             elif platform_command := traits.commands.get(Action(command)):
                 commands.append(platform_command)
