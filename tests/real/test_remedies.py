@@ -59,6 +59,12 @@ class Shell:
         return self.cluster.request_pd("/schedulers") or []
 
 
+def find_command(message: str) -> str:
+    match = re.search(r"`(curl [^`]*)`", message)
+    assert match, message
+    return match[1]
+
+
 @pytest.fixture(scope="module")
 def shell(programs, tmp_path_factory):
     folder = tmp_path_factory.mktemp("remedies")
@@ -146,10 +152,9 @@ def test_live_diagnosis_has_this_cluster_address_and_certificates(shell: Shell) 
 def test_unreadable_marker_is_deleted(shell: Shell) -> None:
     key = base64.b64encode(f"{KEY_PREFIX}unreadable".encode()).decode()
     shell.send("POST", "/v3/kv/put", {"key": key, "value": key}, api="")
-    result = shell.cli.run_unchecked("injections")
-    (command,) = re.findall(r"`(curl [^`]*)`", result.stdout + result.stderr)
-    assert shell.paste(command)["deleted"] == "1"
-    shell.cli.run("injections")
+    result = shell.cli.run_unchecked("revert", "--keep-armed")
+    assert shell.paste(find_command(result.stderr))["deleted"] == "1"
+    shell.cli.run("revert", "--keep-armed")
 
 
 def test_advised_grant_suffices(shell: Shell) -> None:
@@ -168,3 +173,20 @@ def test_advised_grant_suffices(shell: Shell) -> None:
         asyncio.run(require_grants(Session()))
     execute("root", str(refusal.value).partition("run: ")[2])
     asyncio.run(require_grants(Session()))
+
+
+def test_tombstone_is_removed(shell: Shell, programs) -> None:
+    def list_ids(query: str = "") -> set[int]:
+        return {row["store"]["id"] for row in shell.cluster.request_pd(f"/stores{query}")["stores"] or ()}
+
+    shell.send("POST", "/config", {"region-schedule-limit": 0})  # An empty store is removed immediately.
+    old_ids = list_ids()
+    with reserve_port() as port, reserve_port() as status_port:
+        shell.cluster.add_store(programs, iter((port, status_port)))
+        (store_id,) = list_ids() - old_ids
+        shell.send("DELETE", f"/store/{store_id}")
+        wait_until(lambda: list_ids("?state=2") == {store_id}, "a tombstone")
+        shell.cluster.stores[-1].kill()
+    refusal = shell.cli.run_unchecked("inject", "scale-out", "tikv0")
+    shell.paste(find_command(refusal.stdout + refusal.stderr))
+    assert list_ids("?state=2") == set()

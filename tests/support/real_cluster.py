@@ -109,6 +109,12 @@ class RealCluster:
         ]
         self.sql_servers.append(Server("tidb", command, f"{self._build_url(status_port)}/status"))
 
+    def add_store(self, programs: Path, ports: Iterator[int]) -> None:
+        """Start another store in a running cluster."""
+        self.stores.append(self._build_store(programs, f"tikv-{len(self.stores)}", ports))
+        self.stores[-1].start()
+        self.wait_for_health(self.stores[-1])
+
     @contextlib.contextmanager
     def run(self) -> Iterator[None]:
         try:

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from console.faults.other_users.markers import format_purge_command
 from console.model.servers.pd_endpoint import PdEndpoint
 from console.tikv.pd_curl import build_direct_endpoint, format_pd_curl
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
+from console.util.safe_output import clean_line
 from tests.support.pki import create_certificates
 
 
@@ -51,3 +53,8 @@ def test_tls_options(name: str | None, target: str, tmp_path: Path, monkeypatch:
     command = format_get("https://127.0.0.1:3000", load_tls("ca.pem", "cert.pem", "key.pem", name))
     files = f"--cacert {tmp_path}/ca.pem --cert {tmp_path}/cert.pem --key {tmp_path}/key.pem"
     assert command == f"curl {files} {target}/pd/api/v1/members"
+
+
+def test_command_survives_redaction() -> None:
+    command = format_purge_command(PdEndpoint("https://pd0:2379", ("curl", "--key", "/var/lib/pd-tls/tls.key")))
+    assert clean_line(command) == command

@@ -203,7 +203,7 @@ def _print_warnings(report: RevertReport, check: LabCheck) -> None:
     problems = [*report.failed, *report.unreachable, *report.write_errors, *report.damages, *check.errors, *check.notes]
     problems += [f"failed to check for leftovers in {lab}" for lab in report.unchecked]
     for problem in problems:
-        click.echo(f"chaos-console: {clean_line(problem, 600)}", err=True)
+        click.echo(f"chaos-console: {clean_line(problem)}", err=True)
 
 
 def _choose_exit_code(report: RevertReport, check: LabCheck) -> int:
@@ -269,7 +269,7 @@ def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> in
     elif not damages:
         click.echo("no active faults in this data directory" if warnings else "no active faults")
     for warning in warnings:
-        click.echo(f"chaos-console: {clean_line(warning, 600)}", err=True)
+        click.echo(f"chaos-console: {clean_line(warning)}", err=True)
     if warn_about_unattended():
         return ExitCode.ROLLBACK
     return ExitCode.CHECK_FAILED if damages else ExitCode.OK

@@ -104,8 +104,11 @@ async def delete_marker(lab: Lab, injection_id: str) -> None:
 
 def format_purge_command(endpoint: PdEndpoint) -> str:
     """Return the shell command that deletes every key under `KEY_PREFIX`, including the markers of active faults."""
-    keys = {"key": _encode(KEY_PREFIX), "range_end": _encode(_KEYS_END)}
-    return format_pd_curl(endpoint, "POST", "/v3/kv/deleterange", keys, api="")
+    keys = {"key": KEY_PREFIX, "range_end": _KEYS_END}
+    command = format_pd_curl(endpoint, "POST", "/v3/kv/deleterange", keys, api="")
+    for key in keys.values():  # The shell encodes the keys, because Base64 text in a message is redacted as a token.
+        command = command.replace(f'"{key}"', f"\"'$(printf {key} | base64)'\"")
+    return command
 
 
 async def release_markers(lab: Lab, injection_ids: Collection[str]) -> bool:

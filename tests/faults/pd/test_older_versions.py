@@ -11,6 +11,7 @@ from console.faults.pd import admin, slow_store_eviction
 from console.faults.version_check import check_versions
 from console.faults.versions import GRACEFUL_SHUTDOWN, VOLATILE_SETTINGS
 from console.model.platform import PlatformError
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.monitor.observe.tidb_metrics import count_store_requests
 from console.tikv.pd_client import PdResponse
 from console.tikv.pd_responses import reduce_election
@@ -25,6 +26,9 @@ class MockLab:
         self.stores = [{"id": n, "component": f"tikv{n}", "slow_score": 1, "leaders": 5} for n in range(3)]
         self.failing_method = ""  # The first request with this HTTP method gets a 503.
         self.methods: list[str] = []
+
+    async def find_pd_endpoint(self) -> PdEndpoint:
+        return PdEndpoint()
 
     async def request_any(self, method: str, *_: Any, **__: Any) -> PdResponse:
         if method == self.failing_method:

@@ -115,7 +115,9 @@ def test_narrative_is_short_during_and_after_the_fault(fault: str, target: str) 
         first_sentence, _, _ = diagnosis.narrative.partition(". ")
         assert len(first_sentence.split()) <= MAX_FIRST_WORDS
         assert not re.search(r"[:;{}]|\d\.\d+s\b", diagnosis.narrative), "no colon, and whole seconds"
-        assert not re.search(r"\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), "a command contains a placeholder"
+        assert not re.search(r"(?<!-X )\b[A-Z_]{5,}\b", " ".join(diagnosis.commands)), (
+            "a command contains a placeholder"
+        )
         if target.startswith("pd-"):  # Only stores have region leaders.
             assert not re.search(r"[Ii]ts \d* ?leader|has no leaders", diagnosis.narrative)
 
