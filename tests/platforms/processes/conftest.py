@@ -34,6 +34,8 @@ from console.session.options import Options
 from tests.support.ports import reserve_port
 from tests.support.sshd import SSHD_PATH, run_sshd
 
+from .mock_scratch import programs  # noqa: F401  (a fixture)
+
 CLONE_NEWNET = 0x40000000
 DEADLINE_S = 60.0
 STORES = ("tikv0", "tikv1", "tikv2")

@@ -13,10 +13,9 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -51,10 +50,10 @@ from console.session.live import Session
 from console.settings import get_state_dir
 
 from .conftest import MockServers, inject, open_console, refuse, revert, wait_until
+from .mock_scratch import find_backend, list_lab_processes, write_file, write_programs
 
 OWNER_UID = 4001
 OTHER_UID = 4002
-HERE = Path(__file__).parent
 # It starts a temporary lab as `experiment run` does, and says when that is ready.
 LAB_OWNER_SCRIPT = """import asyncio, sys
 from console.faults.scratch.lifecycle import ScratchRequest
@@ -69,33 +68,6 @@ async def own():
 asyncio.run(own())"""
 
 
-def write_programs(folder: Path, *names: str) -> Path:
-    folder.mkdir(parents=True)
-    shutil.copy(HERE / "standin.py", folder)
-    for name in names:
-        (folder / name).write_text(f"#!{sys.executable} -S\n{(HERE / 'scratch_standin.py').read_text()}")
-        (folder / name).chmod(0o755)
-    return folder
-
-
-def list_lab_processes() -> list[psutil.Process]:
-    folder = str(get_state_dir() / "scratch")
-    return [p for p in psutil.process_iter(["cmdline"]) if any(folder in word for word in p.info["cmdline"] or ())]
-
-
-@pytest.fixture
-def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A directory of mock binaries. TiKV reports version 8.5.7, and TiDB 8.5.4.
-
-    The setting `refuse=TEXT` makes a server exit with that error text, and `killed=true` makes a store SIGKILL itself.
-    TiKV accepts `log-level` but omits it from `/config`, as it would a deprecated key.
-    """
-    monkeypatch.setattr(lifecycle, "POLL_S", 0.05)
-    yield write_programs(tmp_path / "programs", "pd-server", "tikv-server", "tidb-server")
-    for process in list_lab_processes():
-        process.kill()
-
-
 @asynccontextmanager
 async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRecord]]:
     """Yield a session on a new three-store lab. Faults work without `allow`, because the lab is disposable."""
@@ -106,12 +78,6 @@ async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRe
         yield session, record
     await scratch_labs.remove_lab(record.name)
     assert not list_lab_processes()
-
-
-def write_file(record: ScratchRecord, name: str) -> Path:
-    """Make the mock tikv0 create a data file, as a client write would, and return its path."""
-    httpx.get(f"http://127.0.0.1:{record.ports['tikv0'].second}/write/{name}", trust_env=False).raise_for_status()
-    return get_data_folder(record, "tikv0") / name
 
 
 @pytest.mark.thorough
@@ -184,13 +150,6 @@ def test_a_lab_that_cannot_start_leaves_nothing(
     assert message in capsys.readouterr().err
     assert list_lab_processes() == []
     assert list((get_state_dir() / "scratch").glob("*")) == []
-
-
-def find_backend(record: ScratchRecord) -> str:
-    """Connect to the SQL endpoint, and return the server name that the mock TiDB sends in its greeting."""
-    host, _, port = record.sql_endpoint.partition(":")
-    with socket.create_connection((host, int(port)), timeout=30) as connection:
-        return connection.makefile("rb").read()[5:].decode()  # skips the MySQL packet header and protocol version
 
 
 @pytest.mark.thorough

@@ -19,7 +19,7 @@ from console.platforms.processes.scratch.startup_monitor import MONITOR_NAME
 from console.session import scratch_labs
 
 from .conftest import inject, open_console, revert
-from .test_scratch import find_backend, list_lab_processes, programs, write_file  # noqa: F401 - `programs` is a fixture
+from .mock_scratch import find_backend, list_lab_processes, write_file
 
 HTTP = "proxy.health-check=http"
 TCP = "proxy.health-check=tcp"
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not HAPROXY, reason="it n
 
 
 @pytest.fixture
-def lab(programs: Path) -> ScratchRecord:  # noqa: F811
+def lab(programs: Path) -> ScratchRecord:
     """A lab whose HAProxy exits if it has an HTTP check and the file `broken` is in the binary directory."""
     wrapper = programs / "haproxy"
     wrapper.write_text(
