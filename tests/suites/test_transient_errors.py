@@ -88,11 +88,13 @@ def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
         lab.forget_answers()
         fail(get_platform(lab).kinds["kill"], "check_availability", TIMEOUT)
         fail(lab.pd, "request_any", PD_TIMEOUT, match="/config/rules")
-        fail(lab.pd, "request_any", PD_TIMEOUT, match="/v3/kv/range")
+        fail(lab.pd_queries, "map_sql_status_ports", TIMEOUT)
+        fail(lab.pd, "request_any", PD_TIMEOUT, match="'limit': 1}")  # The write consent looks for any TiDB server.
         fail(lab.pd, "request_member", PD_TIMEOUT, match="/metrics")
         fail(SqlSession, "execute", TimeoutError(), match="SHOW GRANTS")
         test = await plan_store_kill(session)
         assert not test.problem
+        assert "check port" in test.report.proxy_fix
         fail(KeySpace, "claim", TIMEOUT)
         await test.start(Mock(), confirmed_by="test")
         fail(KeySpace, "create", TIMEOUT)
@@ -102,7 +104,7 @@ def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
         assert test.report.verdict is OverallVerdict.PASS
 
     assert [each.removeprefix("waiting for ").partition(":")[0] for each in run(scenario, tidb=2)] == [
-        "PD", "the safety checks", "the cluster", "TiDB", "the workload to start", "request metrics",
+        "PD", "the safety checks", "PD", "the cluster", "TiDB", "the workload to start", "request metrics",
         "the data check to start", "the safety checks",
     ]  # fmt: skip
 

@@ -17,7 +17,7 @@ from console.faults.registry import Registry
 from console.faults.revert import revert_procedure
 from console.faults.revert.loop import RevertLoop
 from console.faults.watchdog import ensure_watchdog_running
-from console.model.fault import Injection, InjectionEvent, InjectionState, Refusal, Revert, select_fault
+from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Refusal, Revert, select_fault
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import MEMBERS_MARK, PlatformError
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
@@ -183,6 +183,12 @@ async def _revert_lab(
         registry.put(each)
         with contextlib.suppress(StorageError):
             registry.put(await revert_procedure.request_revert(journal, each, reason))
+    for each in [i for i in due if not registry[i.id].state.live]:  # It never started, so there is nothing to undo.
+        due.remove(each)
+        detail = revert_procedure.NOT_BEGUN_REASON
+        reverts.results.append(Revert(each.id, each.kind, each.component, Outcome.COMPLETE, detail, reason=reason))
+        row = {"lab": known_lab.id, "id": each.id, "kind": each.kind, "reason": reason}
+        await trail.append("revert", {**row, "outcome": Outcome.COMPLETE, "detail": detail})
     failure = ""
     try:
         async with open_known_lab(db, known_lab, load_revert_settings(reverts)) as lab:

@@ -47,7 +47,7 @@ async def list_servers(harness: RunHarness) -> list[ServerRow]:
 async def build_proxy_fix(lab: Lab) -> str:
     """Return the HAProxy lines that check this cluster's TiDB servers over HTTP, or nothing if PD lists none."""
     try:
-        ports = await lab.pd_queries.map_sql_status_ports()
+        ports = await lab.wait_for("PD").retry(lab.pd_queries.map_sql_status_ports)
     except PlatformError:  # The advice then refers to the manual.
         return ""
     addresses = sorted(ports, key=natural_sort_key)

@@ -125,6 +125,19 @@ async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
     assert set(labs.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
+async def test_an_injection_that_never_started_is_not_undone(labs: TwoLabs) -> None:
+    await labs.db.execute("UPDATE injections SET state = 'intent' WHERE id = 'first'")
+    report = await revert_labs(injection=None)
+
+    assert labs.reverted == ["second"]
+    assert [(each.injection, each.detail) for each in report.results if each.outcome is Outcome.COMPLETE] == [
+        ("first", revert_procedure.NOT_BEGUN_REASON),
+        ("second", "put back"),
+    ]
+    assert [row.action for row in await audit.read_rows(labs.db)] == ["revert", "revert"]
+    assert labs.watchdogs == [FIRST_LAB]  # It deletes the marker, whose write may still arrive.
+
+
 @pytest.mark.parametrize(
     ("holders", "is_disarmed"),
     [

@@ -15,6 +15,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from console.model.platform import PlatformError
+from console.model.retry import Backoff
 from console.platforms.processes.scratch.scratch_programs import SYSTEM_PATH
 from console.suites.cluster.explanation import advise_http_check
 from console.suites.cluster.setup import build_proxy_fix
@@ -38,7 +39,8 @@ listen tidb-cluster
 
 def build_lab(status_ports: object, scheme: str = "http") -> SimpleNamespace:
     queries = SimpleNamespace(map_sql_status_ports=AsyncMock(side_effect=[status_ports]))
-    return SimpleNamespace(pd_queries=queries, pd=SimpleNamespace(tls=SimpleNamespace(scheme=scheme)))
+    pd = SimpleNamespace(tls=SimpleNamespace(scheme=scheme))
+    return SimpleNamespace(pd_queries=queries, pd=pd, wait_for=lambda _: Backoff())
 
 
 async def wait_for_checks(folder: Path, expected: dict[str, tuple[str, str]]) -> None:
