@@ -20,6 +20,10 @@ class SqlDriver(StrEnum):
     GO = "go-sql-driver/mysql"
     CONNECTOR_J = "Connector/J"
     PYMYSQL = "PyMySQL"
+    DJANGO = "Django"
+    NODE = "Node.js mysql2"
+    PHP = "PHP PDO"
+    RUBY = "Ruby mysql2"
 
 
 class SqlTable(NamedTuple):

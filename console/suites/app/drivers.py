@@ -1,0 +1,86 @@
+"""The timeout and reconnect settings that `app test` recommends for each SQL driver.
+
+Each row has an example in `docs/examples`. `tests/real/test_driver_timeouts.py` pastes the row's text into it, and
+measures the result on a real TiDB server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from console.tidb.sql_activity import SqlDriver
+
+# A shorter timeout turns a store failover into errors. One takes 10s to 25s, and PingCAP's RTO is 30s.
+READ_TIMEOUT_S = 30
+
+
+class DriverFix(Struct, frozen=True):
+    """The settings that stop one driver from hanging on an unresponsive TiDB server."""
+
+    timeouts: str  # literal text to paste, in lines of at most 70 columns
+    where: str  # a lowercase clause that says where to paste it
+    migrations: str  # a sentence on how long DDL statements avoid the timeout
+    reconnect: str  # a lowercase clause that says how to replace closed connections
+
+
+_DJANGO_TIMEOUTS = f"""\
+import sys
+if "migrate" not in sys.argv:
+    DATABASES["default"].setdefault("OPTIONS", {{}}).update(
+        connect_timeout={READ_TIMEOUT_S}, read_timeout={READ_TIMEOUT_S}, write_timeout={READ_TIMEOUT_S}
+    )"""
+_NODE_TIMEOUTS = f"""\
+pool.on("connection", ({{ stream }}) => {{
+  stream.setTimeout({READ_TIMEOUT_S * 1000}, () => stream.destroy(Error("timeout")));
+}});"""
+_PHP_TIMEOUTS = f"""\
+if (PHP_SAPI !== 'cli') {{
+    ini_set('mysqlnd.net_read_timeout', '{READ_TIMEOUT_S}');
+}}"""
+
+DRIVER_FIXES: Mapping[SqlDriver, DriverFix] = {
+    SqlDriver.GO: DriverFix(
+        timeouts=f"?timeout=5s&readTimeout={READ_TIMEOUT_S}s&writeTimeout={READ_TIMEOUT_S}s",
+        where="append this to the DSN of the pool that serves requests",
+        migrations="Run migrations with the original DSN.",
+        reconnect="query through `sql.DB`, not a long-lived `sql.Conn`",
+    ),
+    SqlDriver.CONNECTOR_J: DriverFix(
+        timeouts=f"?connectTimeout=5000&socketTimeout={READ_TIMEOUT_S * 1000}",
+        where="append this to the JDBC URL of the pool that serves requests",
+        migrations="Run migrations with the original URL.",
+        reconnect="borrow from a pool such as HikariCP for each request",
+    ),
+    SqlDriver.PYMYSQL: DriverFix(
+        timeouts=f"?connect_timeout=5&read_timeout={READ_TIMEOUT_S}&write_timeout={READ_TIMEOUT_S}",
+        where="append this to the SQLAlchemy URL of the pool that serves requests",
+        migrations="Run migrations with the original URL.",
+        reconnect="use `pool_pre_ping=True` in SQLAlchemy, or `ping(reconnect=True)`",
+    ),
+    SqlDriver.DJANGO: DriverFix(
+        timeouts=_DJANGO_TIMEOUTS,
+        where="append this to settings.py",
+        migrations="The condition exempts `manage.py migrate`.",
+        reconnect="set `CONN_HEALTH_CHECKS`, and call `close_old_connections()` outside requests",
+    ),
+    SqlDriver.NODE: DriverFix(
+        timeouts=_NODE_TIMEOUTS,
+        where="mysql2 has no socket timeout option, so add this after `createPool`",
+        migrations="Run migrations on a connection outside this pool.",
+        reconnect="use `createPool`, not a long-lived `createConnection`",
+    ),
+    SqlDriver.PHP: DriverFix(
+        timeouts=_PHP_TIMEOUTS,
+        where="`PDO::ATTR_TIMEOUT` does not limit queries, so add this before `new PDO`",
+        migrations="The condition exempts command-line scripts, such as migrations.",
+        reconnect="create a new `PDO` for each request or job",
+    ),
+    SqlDriver.RUBY: DriverFix(
+        timeouts=f"?connect_timeout=5&read_timeout={READ_TIMEOUT_S}&write_timeout={READ_TIMEOUT_S}",
+        where="append this to the Active Record URL of the pool that serves requests",
+        migrations="Run migrations with the original URL.",
+        reconnect="borrow from Active Record's pool for each request, with `with_connection`",
+    ),
+}
