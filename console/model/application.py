@@ -132,7 +132,8 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
     end: str = ""  # how the process exited, such as `exit code 1`
     error_kind: ProbeErrorKind = ProbeErrorKind.OTHER
     paused: bool = False  # no probe was sent, because the verify command needs an idle app
-    hung_s: float = 0.0  # age of the oldest timed-out request that is still pending, if tracked
+    hung_s: float = 0.0  # age of the oldest hung request, even if its probe has timed out; only during TiDB faults
+    timed_out: tuple[float, ...] = ()  # those of `failed` that got no response in time
 
 
 class SqlRound(Struct, frozen=True, omit_defaults=True):
@@ -170,10 +171,11 @@ class ApplicationState(Struct, frozen=True):
     verifications: tuple[Verification, ...] = ()  # recent verifications
     has_verified: bool = False  # the verify command has passed at least once
     is_paused: bool = False  # copied from the latest report
-    hangs: tuple[Period, ...] = ()  # recent requests still pending after their probe timed out
+    hangs: tuple[Period, ...] = ()  # recent hung requests
     sql_rounds: tuple[SqlRound, ...] = ()  # recent rounds; empty unless the app uses SQL
+    timeouts: tuple[float, ...] = ()  # those of `failures` that got no response in time
 
     @property
     def has_hung_request(self) -> bool:
-        """Whether a request is still pending after its probe timed out."""
+        """Whether a request is hung now."""
         return bool(self.hangs) and self.hangs[-1].ended == self.t

@@ -12,7 +12,7 @@ from console.util.formatting import format_utc, join_words
 
 from .markup import OwnText
 from .markup import build_element as tag
-from .run_plot import draw_fault_chart
+from .run_plot import draw_scenario_chart
 
 # A tone is a CSS class that sets the color.
 TONES = {CheckStatus.PASS: "good", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad", None: ""}
@@ -30,13 +30,13 @@ def build_article(result: Checklist, *sections: Element | None, heading: str = "
         "article",
         tag("p", " · ".join(origin), class_="origin"),
         tag(heading, result.heading),
-        build_verdict(TONES[summary.status], f"{summary.label}: {summary.reason}", _build_facts(facts)),
+        build_verdict(TONES[summary.status], f"{summary.label}: {summary.reason}", build_facts(facts)),
         tag("dl", *highlights) if highlights else None,
         build_section("Results", _build_rows(result)),
         build_section("Checks", _build_checks(result.checks)),
         build_section("Next steps", _build_next_steps(summary)),
         tag("div", *map(_build_card, result.ranked_rows), class_="cards"),
-        build_section("Details", _build_facts((*result.setup, *result.notes))),
+        build_section("Details", build_facts((*result.setup, *result.notes))),
         *sections,
     )
 
@@ -45,11 +45,11 @@ def build_verdict(tone: str, headline: str, *details: Element | None) -> Element
     return tag("div", tag("strong", headline), *details, class_=f"verdict {tone}")
 
 
-def _build_facts(facts: Facts) -> Element | None:
-    return build_table((), [(label, _format_code(text)) for label, text in facts if text], "facts")
+def build_facts(facts: Facts) -> Element | None:
+    return build_table((), [(label, format_code(text)) for label, text in facts if text], "facts")
 
 
-def _format_code(text: str) -> Element:
+def format_code(text: str) -> Element:
     """Convert the backtick-quoted parts of the text to `<code>` elements."""
     return tag("span", *(tag("code", part) if index % 2 else part for index, part in enumerate(text.split("`"))))
 
@@ -91,19 +91,19 @@ def _build_checks(checks: Sequence[CheckResult]) -> Element | None:
 
 
 def _build_next_steps(summary: ResultSummary) -> Element | None:
-    rows = [row for advice in summary.advice for row in _list_advice_rows(advice)]
-    rows += [("Next", _format_code(step)) for step in summary.next_steps]
+    rows = [row for advice in summary.advice for row in list_advice_rows(advice)]
+    rows += [("Next", format_code(step)) for step in summary.next_steps]
     return build_table((), rows, "facts")
 
 
-def _list_advice_rows(advice: Advice) -> list[TableRow]:
+def list_advice_rows(advice: Advice) -> list[TableRow]:
     rows: list[TableRow] = []
     if advice.why:
         rows.append(("Why", f"{join_words(advice.scenarios)}: {advice.why}" if advice.scenarios else advice.why))
     if advice.fix or advice.config:
-        rows.append(("Fix", tag("div", _format_code(advice.fix), tag("pre", advice.config) if advice.config else None)))
+        rows.append(("Fix", tag("div", format_code(advice.fix), tag("pre", advice.config) if advice.config else None)))
     if advice.rollout:
-        rows.append(("Steps", tag("ol", *(tag("li", _format_code(step)) for step in advice.rollout))))
+        rows.append(("Steps", tag("ol", *(tag("li", format_code(step)) for step in advice.rollout))))
     if advice.risk:
         rows.append(("Risk", advice.risk))
     if advice.commands:
@@ -114,16 +114,12 @@ def _list_advice_rows(advice: Advice) -> list[TableRow]:
 def _build_card(row: ChecklistRow) -> Element | None:
     if row.summary is None:
         return None
-    chart = None
-    if row.chart is not None:
-        samples = [(t - row.chart.injected_at, ops) for t, _, ops in row.chart.rates]
-        chart = draw_fault_chart(samples, row.chart.fault_s, row.chart.baseline_ops)
     return tag(
         "section",
         tag("header", tag("b", row.name), build_badge(row.verdict, row.status)),
-        chart,
+        draw_scenario_chart(row.chart, [row.chart]) if row.chart else None,
         tag("p", row.summary.reason),
-        *(tag("small", _format_code(text)) for text in (row.summary.client_impact, *row.details)),
+        *(tag("small", format_code(text)) for text in (row.summary.client_impact, *row.details)),
     )
 
 

@@ -22,10 +22,12 @@ from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText
 from .markup import build_element as tag
 from .result_article import build_article, build_badge, build_section, build_table, build_verdict
+from .result_history import ResultHistory, group_results
 from .results import Results, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
 from .run_result import build_run_result
+from .sign_off import TITLE, build_sign_off
 
 _TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
 _STYLE_SHEET = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
@@ -34,26 +36,37 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 def build_page(results: Results) -> str:
     """Return the HTML page. An overview precedes the run details, unless the results are just one standalone run."""
-    is_part_of_series = results.campaign is not None or results.document is not None
+    document = results.document
+    if document is not None and document.is_test:
+        return build_test_page(group_results([document]), results.problem)
+    is_part_of_series = results.campaign is not None or document is not None
     is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
     articles = [_build_run(run, n, heading) for n, (_, run) in enumerate(results.runs, 1)]
-    head = tag(
-        "head",
-        tag("meta", charset="utf-8"),
-        tag("meta", name="viewport", content="width=device-width, initial-scale=1"),
-        tag("meta", http_equiv="Content-Security-Policy", content=_CONTENT_POLICY),
-        tag("title", f"{results.title} · Chaos Console"),
-    )
-    SubElement(head, "style").text = _STYLE_SHEET
-    if (document := results.document) is not None:
+    if document is not None:
         problem = (("Error", results.problem),)
         version = tag("p", f"chaos-console {__version__}", class_="origin")
         overview = build_article(replace(document, facts=(*document.facts, *problem)), version)
     else:
         overview = _build_overview(results)
-    body = tag("body", None if is_single else overview, *articles)
-    html = tostring(tag("html", head, body, lang="en"), encoding="unicode", method="html")
+    return _format_page(results.title, None if is_single else overview, *articles)
+
+
+def build_test_page(histories: Sequence[ResultHistory], problem: str = "") -> str:
+    """Return the HTML page of one or more cluster tests and app tests."""
+    return _format_page(TITLE, build_sign_off(histories, problem))
+
+
+def _format_page(title: str, *articles: Element | None) -> str:
+    head = tag(
+        "head",
+        tag("meta", charset="utf-8"),
+        tag("meta", name="viewport", content="width=device-width, initial-scale=1"),
+        tag("meta", http_equiv="Content-Security-Policy", content=_CONTENT_POLICY),
+        tag("title", f"{title} · Chaos Console"),
+    )
+    SubElement(head, "style").text = _STYLE_SHEET
+    html = tostring(tag("html", head, tag("body", *articles), lang="en"), encoding="unicode", method="html")
     return f"<!doctype html>\n{html}\n"
 
 

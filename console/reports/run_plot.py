@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
 from xml.etree.ElementTree import Element, tostring
 
+from console.model.impact_periods import ImpactType
+from console.model.results.checklist import ScenarioChart
 from console.model.results.run_facts import RunFacts
 from console.model.results.run_values import RunEvent
 
@@ -19,8 +21,9 @@ _CHART_HEIGHT_PX = 290
 _PLOT_TOP_PX = 54
 _PLOT_BOTTOM_PX = 236
 _PLOT_HEIGHT_PX = _PLOT_BOTTOM_PX - _PLOT_TOP_PX
-_SMALL_PLOT_TOP_PX = 20
-_SMALL_PLOT_BOTTOM_PX = 72
+_SCENARIO_TOP_PX = 34
+_SCENARIO_BOTTOM_PX = 134
+_MAX_BRIDGED_S = 1.0  # A longer time without samples is drawn as a gap.
 LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
 _MARK_COLOURS: dict[str, str] = {
     RunEvent.INJECTED: "#d9480f",
@@ -31,8 +34,6 @@ _MARK_COLOURS: dict[str, str] = {
 _CURVE_COLOUR = "#3b6fd4"
 _GREY = "#7d8590"
 # A centered label near an edge would be cut off. These are the x positions beyond which labels are moved inward.
-_MIN_CENTERED_FAULT_X = 6
-_MAX_REVERT_LABEL_X = 86
 _MIN_CENTERED_MARK_X = 10
 _MAX_CENTERED_MARK_X = 85
 _MAX_TICKS = 6
@@ -87,45 +88,66 @@ def draw_chart(facts: RunFacts) -> Element:
     )
 
 
-def draw_fault_chart(samples: Sequence[tuple[float, float]], reverted_s: float, baseline_ops: float | None) -> Element:
-    """Return a small throughput chart with the fault shaded. Each sample is (seconds since injection, ops/s)."""
-    if len(samples) < 2:
-        return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
-    times = [t for t, _ in samples]
-    start = min(times[0], 0.0)
-    duration_s = max(times[-1], reverted_s) - start
-    # A catch-up burst is clipped, because it would flatten the rest of the curve.
-    max_ops = 1.5 * (baseline_ops or max(ops for _, ops in samples) or 1.0)
-    clipped_ops = [min(ops, max_ops) for _, ops in samples]
-    positions = [100 * (t - start) / duration_s for t in times]
-    injected_x = 100 * (0.0 - start) / duration_s
-    reverted_x = 100 * (reverted_s - start) / duration_s
-    height = _SMALL_PLOT_BOTTOM_PX - _SMALL_PLOT_TOP_PX
-    shade = {
-        "x": f"{injected_x:.2f}%",
-        "width": f"{reverted_x - injected_x:.2f}%",
-        "y": _SMALL_PLOT_TOP_PX,
-        "height": height,
-    }
+def draw_scenario_chart(chart: ScenarioChart, peers: Sequence[ScenarioChart], *, is_app: bool = False) -> Element:
+    """Return the throughput during one scenario, with the fault and the stalls shaded.
 
-    baseline_label = f"baseline {baseline_ops:,.0f} ops/s" if baseline_ops else ""
-    label_y = _SMALL_PLOT_BOTTOM_PX + 13
-    fault_anchor = "middle" if injected_x > _MIN_CENTERED_FAULT_X else "start"
-    end_label_x = min(reverted_x, _MAX_REVERT_LABEL_X)
+    Args:
+        peers: The charts that share its scale, including itself.
+    """
+    if len(chart.rates) < 2:
+        return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
+    times = [t - each.injected_at for each in peers for t, _, _ in each.rates]
+    start = min(*times, 0.0)
+    end = max(*times, *(each.fault_s for each in peers), 1.0)
+    # A catch-up burst is clipped, because it would flatten the rest of the curve.
+    usual_ops = (each.baseline_ops or max((ops for _, _, ops in each.rates), default=0.0) for each in peers)
+    max_ops = _round_up(1.3 * max(*usual_ops, 1.0))
+    height = _SCENARIO_BOTTOM_PX - _SCENARIO_TOP_PX
+
+    def place(seconds: float) -> float:
+        return 100 * (min(end, max(start, seconds)) - start) / (end - start)
+
+    def draw_band(began: float, ended: float, **shape: object) -> Element:
+        return tag("rect", x=f"{place(began):.2f}%", width=f"{place(ended) - place(began):.2f}%", **shape)
+
+    positions: list[float] = []
+    values: list[float | None] = []
+    covered_until = math.inf
+    for t, seconds, ops in chart.rates:  # Each sample is a step, so that a stall has its true width.
+        if t - seconds - covered_until > _MAX_BRIDGED_S:
+            positions.append(positions[-1])
+            values.append(None)
+        positions += [place(t - seconds - chart.injected_at), place(t - chart.injected_at)]
+        values += [min(ops, max_ops)] * 2
+        covered_until = t
+
+    parts = [draw_band(0, chart.fault_s, y=_SCENARIO_TOP_PX, height=height, fill="#e07020", opacity=0.14)]
+    keys = [tag("tspan", "■ fault active, from 0s", fill="#c2590f")]
+    outages = [each for each in chart.periods if each.has_hung or each.type is ImpactType.STALLED]
+    for period in outages:
+        span = (period.began - chart.injected_at, period.ended - chart.injected_at)
+        parts.append(draw_band(*span, y=_SCENARIO_BOTTOM_PX + 2, height=5, fill=LEVEL_COLOURS["RED"]))
+    if names := sorted({"hung" if each.has_hung else "stalled" for each in outages}):
+        keys.append(tag("tspan", f"▬ requests {' or '.join(names)}", dx=10, fill=LEVEL_COLOURS["RED"]))
+    for share in (0, 0.5, 1):
+        y = _SCENARIO_BOTTOM_PX - share * height
+        parts.append(tag("line", x2="100%", y1=y, y2=y, stroke=_GREY, opacity=0.3))
+        parts.append(tag("text", f"{max_ops * share:,g}", y=y - 3))
+    for t in range(0, math.ceil(0.95 * end), _choose_tick_seconds(end - start)):
+        parts.append(tag("text", f"{t}s", x=f"{place(t):.2f}%", y=_SCENARIO_BOTTOM_PX + 20, text_anchor="middle"))
+    title = f"{'Successful requests' if is_app else 'Operations'} per second"
     return tag(
         "svg",
-        tag("rect", fill="#e07020", opacity=0.12, **shade),
-        _draw_curve(positions, clipped_ops, max_ops, top_px=_SMALL_PLOT_TOP_PX, height_px=height),
-        tag("line", x2="100%", y1=_SMALL_PLOT_BOTTOM_PX, y2=_SMALL_PLOT_BOTTOM_PX, stroke=_GREY, opacity=0.5),
-        tag("text", baseline_label, y=_SMALL_PLOT_TOP_PX - 5),
-        tag("text", "fault", x=f"{injected_x:.2f}%", y=label_y, text_anchor=fault_anchor),
-        tag("text", f"ends {reverted_s:.0f}s", x=f"{end_label_x:.2f}%", y=label_y, text_anchor="middle"),
+        tag("text", title, y=14),
+        *parts,
+        _draw_curve(positions, values, max_ops, top_px=_SCENARIO_TOP_PX, height_px=height),
+        tag("text", *keys, y=_SCENARIO_BOTTOM_PX + 36),
         width="100%",
-        height=label_y + 7,
+        height=_SCENARIO_BOTTOM_PX + 42,
         font_size=11,
         fill=_GREY,
         role="img",
-        aria_label="Throughput during the fault",
+        aria_label=title,
     )
 
 

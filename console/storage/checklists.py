@@ -31,6 +31,11 @@ def list_checklist_files(home: Path) -> list[Path]:
     return sorted((home / FOLDER).glob("*.json"), reverse=True)[:MAX_LISTED]
 
 
+def find_checklist(home: Path, test_id: str) -> Checklist | None:
+    """Return the stored test with this ID, or None."""
+    return next((read_checklist(path) for path in (home / FOLDER).glob("*.json") if path.stem == test_id), None)
+
+
 def read_checklist(path: Path) -> Checklist:
     """Read a stored test. A damaged file gives a placeholder with the error, so that others are still listed."""
     try:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Sequence
+from pathlib import Path
 
 from console.experiments.runs.experiment import create_run_id
 from console.model.application import Period
@@ -14,7 +16,9 @@ from console.model.injections.fault_record import align_periods
 from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.session.tasks import Task
-from console.model.view import View
+from console.model.view import Mode, View
+from console.reports.result_history import group_results
+from console.storage.checklists import list_checklist_files, read_checklist
 from console.util.formatting import pluralize
 from console.util.structs import replace
 
@@ -22,6 +26,7 @@ from .progress import ProgressEvent
 from .shell_options import ShellOptions
 
 CHART_LEAD_S = 10.0  # A chart starts this long before the injection.
+MAX_SEARCHED_RESULTS = 10
 _FIGURE_TITLES = {Task.CLUSTER_TEST: "recovery", Task.APP_TEST: "app lag", Task.TUNE: "outage"}
 
 
@@ -80,6 +85,28 @@ def limit_rerun_to_failures(checklist: Checklist, command: str, shell: ShellOpti
 
     rows = tuple(replace(row, summary=row.summary and limit(row.summary)) for row in checklist.rows)
     return replace(checklist, rows=rows, summary=checklist.summary and limit(checklist.summary))
+
+
+def add_sharing_steps(checklist: Checklist, home: Path, record: str) -> Checklist:
+    """Link a command's result to its recording, and say how to share it.
+
+    If a real test repeats scenarios that failed in the previous test of its subject, this offers to compare the two.
+    """
+    notes = [("ID", checklist.id)]
+    if record:
+        notes.append(("Replay", f"`chaos-console replay {shlex.quote(record)} --record test.cast`"))
+    checklist = replace(checklist, recording=Path(record).name, notes=(*checklist.notes, *notes))
+    summary = checklist.summary
+    if summary is None or checklist.mode == Mode.SIMULATED:
+        return checklist
+    saved = map(read_checklist, list_checklist_files(home)[:MAX_SEARCHED_RESULTS])
+    previous = next((each for each in saved if each.is_test and len(group_results([each, checklist])) == 1), None)
+    if previous is None or not set(previous.list_failures()) & {row.rerun_as for row in checklist.rows}:
+        return checklist
+    step = (
+        f"Compare before and after: `chaos-console experiment compare {previous.id} {checklist.id} --html report.html`"
+    )
+    return replace(checklist, summary=replace(summary, next_steps=(*summary.next_steps, step)))
 
 
 def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) -> ScenarioChart | None:

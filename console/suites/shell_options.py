@@ -13,12 +13,13 @@ class ShellOptions(Struct, frozen=True, kw_only=True):
     cluster: tuple[str, ...] = ()  # These select the cluster.
     platform: tuple[str, ...] = ()  # The part of `cluster` that `doctor` accepts.
     test: tuple[str, ...] = ()  # The remaining options, except for `--only`.
+    app: tuple[str, ...] = ()  # These describe the app. They come last, because they may end with its command.
     only: tuple[str, ...] = ()  # The selected scenarios. Empty for all.
 
     def format_command(self, command: str) -> str:
         """Return a command such as `cluster test` with these options."""
         selection = ["--only", ",".join(self.only)] if self.only else []
-        return f"chaos-console {command} {shlex.join([*self.cluster, *selection, *self.test])}".rstrip()
+        return f"chaos-console {command} {shlex.join([*self.cluster, *selection, *self.test, *self.app])}".rstrip()
 
     def complete_commands(self, text: str, record: str) -> str:
         """Add the cluster or the recording to the commands that a text names without arguments."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from rich.console import Console
 from rich.style import Style
@@ -18,6 +18,7 @@ from .styled_text import Line, count_cells, line, measure_width, merge_spans, pa
 COLUMN_GAP = 2
 LABEL_WIDTH = 10
 COMMAND_STYLE = "info"
+CONFIG_STYLE = "accent"
 _CONTINUATION = " \\"
 _BEFORE_OPTION = re.compile(r" (?=--)")
 
@@ -83,7 +84,7 @@ def fold_lines(lines: Iterable[Line], columns: int) -> list[Line]:
             folded.append(each)
             continue
         text, style = each[-1]
-        first, *others = (_wrap_command if style == COMMAND_STYLE else wrap)(text, columns - indent)
+        first, *others = _WRAP_BY_STYLE.get(style, wrap)(text, columns - indent)
         folded += [line(*each[:-1], (first, style)), *(line(" " * indent, (row, style)) for row in others)]
     return folded
 
@@ -98,3 +99,12 @@ def _wrap_command(command: str, columns: int) -> list[str]:
         else:
             rows += wrap(option, room)
     return [*(row + _CONTINUATION for row in rows[:-1]), rows[-1]]
+
+
+def _wrap_config(text: str, columns: int) -> list[str]:
+    """Mark each line that continues, because a config file needs the parts on one line."""
+    *rows, last = wrap(text, columns - 2)
+    return [*(f"{row} …" for row in rows), last]
+
+
+_WRAP_BY_STYLE: dict[str, Callable[[str, int], list[str]]] = {COMMAND_STYLE: _wrap_command, CONFIG_STYLE: _wrap_config}

@@ -23,9 +23,10 @@ Frame = tuple[float, str]  # timestamp and terminal output
 def record_frames(views: Sequence[View]) -> list[Frame]:
     """Render the demo views as frames, skipping those that have no regions or live traffic yet."""
     running = [view for view in views if view.cluster.region_list.regions and view.impact.is_traffic_live]
+    timed = [(view.now, view) for view in running[::VIEW_STEP]]
 
     async def record() -> list[Frame]:
-        return [(view.now, text) async for view, text in draw_frames(running[::VIEW_STEP], SIZE, "chaos")]
+        return [frame async for frame in draw_frames(timed, SIZE, "chaos")]
 
     return asyncio.run(record())
 

@@ -11,7 +11,7 @@ from console.session.replay.playback import ReplaySession
 
 async def replay(record: FlightRecord, times: Sequence[float], *, reveal: bool = False) -> list[View]:
     session = ReplaySession(record, reveal=reveal)
-    await session.build_views(record.duration)
+    await session.evaluate()
     views = []
     for t in times:
         session.seek(t)

@@ -149,7 +149,7 @@ def _test_and_print(
 def _print_result(result: ApplicationResult, results: Results, args: _TestArgs) -> int:
     set_exit_code(result.exit_code)
     if args.as_json:
-        emit_json(to_data(result))
+        emit_json(to_data(result, "" if results.document is None else results.document.id))
     elif results.document is not None:
         print_result(results.document)
     return result.exit_code
@@ -214,7 +214,7 @@ async def _run_test(
     from console.session.clients.application_controller import NotReadyError
     from console.suites.app.document import add_result
     from console.suites.app.series import ApplicationTest, refuse_api_v2
-    from console.suites.checklist import create_checklist
+    from console.suites.checklist import add_sharing_steps, create_checklist
     from console.suites.runner import TrialError
 
     async with contextlib.AsyncExitStack() as stack:
@@ -242,7 +242,8 @@ async def _run_test(
             finally:
                 result = test.build_result()
                 keep_result(result)
-                results.document = add_result(display.checklist, result, shell)
+                finished = add_result(display.checklist, result, shell)
+                results.document = add_sharing_steps(finished, options.home, result.view.record_path)
                 store_checklist(results.document, options.home)
                 await _add_trials(results, harness.db, result.trials)
         except TrialError as error:

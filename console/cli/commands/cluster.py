@@ -43,7 +43,7 @@ from console.model.session.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
 from console.suites.background import DASHBOARD_LINK
-from console.suites.checklist import create_checklist
+from console.suites.checklist import add_sharing_steps, create_checklist
 from console.suites.cluster.junit import build_cluster_suite
 from console.suites.cluster.lifecycle import ClusterTest, finish_test, prepare_test
 from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
@@ -226,11 +226,12 @@ def _test(results: Results, options: Options, prepare: _Planner, args: _TestArgs
 
     def publish(exit_code: int) -> int:
         for report, display in started:
-            results.document, page = finish_test(display.checklist, report, options.home)
+            finished, page = finish_test(display.checklist, report, options.home)
+            results.document = add_sharing_steps(finished, options.home, report.record)
             results.suite = build_cluster_suite(results.title, report)
             store_checklist(results.document, options.home)
             if args.as_json:
-                emit_json(to_data(report, page, exit_code))
+                emit_json({"id": finished.id, **to_data(report, page, exit_code)})
             else:
                 print_result(results.document)
         return exit_code

@@ -78,7 +78,7 @@ def replay(
     size: str,
     version: str,
 ) -> int:
-    """Replay a recording.
+    """Replay a recording. With --record, that of a cluster test or app test shows its scenarios and its verdict.
 
     \b
     Examples:

@@ -18,6 +18,7 @@ START_SEQUENCE = "\x1b[?25l\x1b[2J"  # Hide the cursor and clear the screen.
 # Clear the last line for the shell prompt and show the cursor, leaving the frame above it.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
 MAX_PAUSES = 200  # The limit on waits for the UI to settle. A few are normally enough.
+TimedView = tuple[float, View]  # The time is in seconds since the asciicast began.
 READ_ONLY_NOTICE = "an asciicast is read-only"
 
 
@@ -65,22 +66,23 @@ class FrameSession(ShownSession):
 
 
 async def draw_frames(
-    frames: Iterable[View], size: tuple[int, int], theme: str | None = None
-) -> AsyncIterator[tuple[View, str]]:
-    """Yield each view with the terminal output that draws it over the previous one. Unchanged frames are skipped."""
+    frames: Iterable[TimedView], size: tuple[int, int], theme: str | None = None
+) -> AsyncIterator[tuple[float, str]]:
+    """Yield each time with the output that draws its view over the previous one. Unchanged frames are skipped."""
     remaining_frames = iter(frames)
-    session = FrameSession(next(remaining_frames))
+    first_t, first_view = next(remaining_frames)
+    session = FrameSession(first_view)
     app = ConsoleApp(session, theme=theme)
     image = TerminalImage()
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
-        yield session.frame, START_SEQUENCE + _draw_changes(app, image)
-        for frame in remaining_frames:
+        yield first_t, START_SEQUENCE + _draw_changes(app, image)
+        for t, frame in remaining_frames:
             session.frame = app.view = frame
             app.current.show_view(frame)
             await _wait_until_settled(pilot)
             if output := _draw_changes(app, image):
-                yield frame, output
+                yield t, output
 
 
 async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> str:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from itertools import accumulate
 from pathlib import Path
 
 from msgspec import Struct
 
 from console.demo.script import Script
-from console.model.view import View
+from console.model.results.checklist import Checklist
 from console.monitor.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
-from console.util.structs import replace
 
 from . import output_file
-from .camera import END_SEQUENCE, draw_frames
+from .camera import END_SEQUENCE, TimedView, draw_frames
 from .output_file import TapeEvent, format_tape
+from .scenario_clips import iterate_clips
 from .virtual_session import FRAME_PERIOD_S, FinishedDemo
 
 MIN_SIZE = (40, 10)
@@ -55,25 +56,19 @@ def record_demo(
     progress: ProgressListener = lambda _: None,
 ) -> None:
     """Write a finished demo as an asciicast, with a marker at each chapter. Raises OSError."""
-    asyncio.run(
-        _write_frames(
-            path,
-            finished_demo.frames,
-            form,
-            title=f"Chaos Console: {script.title}",
-            marks=_mark_chapters(finished_demo.frames),
-            progress=progress,
-        )
-    )
+    zero = finished_demo.frames[0].now
+    frames = [(view.now - zero, view) for view in finished_demo.frames]
+    title = f"Chaos Console: {script.title}"
+    asyncio.run(_write_frames(path, frames, form, title=title, marks=_mark_chapters(frames), progress=progress))
 
 
-def _mark_chapters(frames: Sequence[View]) -> list[TapeEvent]:
+def _mark_chapters(frames: Sequence[TimedView]) -> list[TapeEvent]:
     marks = []
     last = 0
-    for view in frames:
+    for t, view in frames:
         if view.chapter is not None and view.chapter.number != last:
             last = view.chapter.number
-            marks.append(TapeEvent(view.now - frames[0].now, "m", view.chapter.title))
+            marks.append(TapeEvent(t, "m", view.chapter.title))
     return marks
 
 
@@ -85,47 +80,49 @@ def record_replay(
     blind: bool,
     reveal: bool,
     speed: float,
+    result: Checklist | None = None,
     progress: ProgressListener = lambda _: None,
 ) -> None:
-    """Write a recording as an asciicast, with markers at detections, reverts and incident ends. Raises OSError."""
-    asyncio.run(_record_replay(path, record, form, blind, reveal=reveal, speed=speed, progress=progress))
+    """Write a recording as an asciicast, with markers at detections, reverts and incident ends. Raises OSError.
 
+    Args:
+        result: The result of the test that was recorded. The asciicast then shows its scenarios and its verdict.
+    """
 
-async def _record_replay(
-    path: Path,
-    record: FlightRecord,
-    form: TapeFormat,
-    blind: bool,
-    reveal: bool,
-    speed: float,
-    progress: ProgressListener,
-) -> None:
-    session = ReplaySession(record, blind=blind, reveal=reveal)
-    session.set_speed(speed)
-    views = await session.build_views(FRAME_PERIOD_S * speed)
-    frames = [replace(view, now=view.now / speed) for view in views]
-    marks = []
-    if playback := frames[-1].playback:
-        marks = [TapeEvent(t / speed, "m", label) for t, label in playback.marks]
-    await _write_frames(path, frames, form, title=f"Chaos Console: {record.path.name}", marks=marks, progress=progress)
+    async def write() -> None:
+        session = ReplaySession(record, blind=blind, reveal=reveal)
+        session.set_speed(speed)
+        await session.evaluate()
+        if result is None:
+            times = (step * FRAME_PERIOD_S for step in range(int(record.duration / speed / FRAME_PERIOD_S) + 1))
+            frames = [(t, session.read_view(t * speed)) for t in times]
+            playback = frames[-1][1].playback
+            marks = [TapeEvent(t / speed, "m", label) for t, label in (playback.marks if playback else ())]
+        else:
+            views, durations = zip(*iterate_clips(session, result, speed), strict=True)
+            frames = list(zip(accumulate(durations, initial=0.0), (*views, views[-1]), strict=True))
+            marks = _mark_chapters(frames)
+        title = f"Chaos Console: {record.path.name if result is None else result.heading}"
+        await _write_frames(path, frames, form, title=title, marks=marks, progress=progress)
+
+    asyncio.run(write())
 
 
 async def _write_frames(
     path: Path,
-    frames: Sequence[View],
+    frames: Sequence[TimedView],
     form: TapeFormat,
     title: str,
     marks: Iterable[TapeEvent],
     progress: ProgressListener,
 ) -> None:
-    zero = frames[0].now
-    end = frames[-1].now
+    end = frames[-1][0]
     events = list(marks)
-    async for frame, output in draw_frames(frames, form.size, form.theme):
-        events.append(TapeEvent(frame.now - zero, "o", output))
-        progress((frame.now - zero) / max(0.001, end - zero))
-    events.append(TapeEvent(end - zero + LAST_FRAME_S, "o", END_SEQUENCE.format(rows=form.size[1])))
+    async for t, output in draw_frames(frames, form.size, form.theme):
+        events.append(TapeEvent(t, "o", output))
+        progress(t / max(0.001, end))
+    events.append(TapeEvent(end + LAST_FRAME_S, "o", END_SEQUENCE.format(rows=form.size[1])))
     events.sort(key=lambda e: e.t)
     output_file.write_tape(
-        path, format_tape(events, form.size, version=form.version, title=title, began=int(frames[0].wall))
+        path, format_tape(events, form.size, version=form.version, title=title, began=int(frames[0][1].wall))
     )

@@ -70,6 +70,11 @@ class ChecklistRow(Struct, frozen=True, kw_only=True):
         return self.phase or self.verdict or "pending"
 
     @property
+    def client_impact(self) -> str:
+        """Everything that clients experienced. `clients` has only the worst of it."""
+        return (self.summary and self.summary.client_impact) or self.clients
+
+    @property
     def is_finished(self) -> bool:
         return bool(self.verdict) and not self.phase
 
@@ -102,6 +107,14 @@ class Checklist(Struct, frozen=True, kw_only=True):
     simulator_options: tuple[str, ...] = ()  # The options that rerun a simulated test, with its fix if there is one.
     has_simulated_fix: bool = False
     earlier_figures: Facts = ()  # By scenario, from the result that this one reruns.
+    subject: str = ""  # The short name of what a test tested, such as an app's program.
+    objective: str = ""  # What a scenario requires to pass, in plain words.
+    recording: str = ""  # The file name of a recording that contains only this test.
+    at_risk: tuple[str, ...] = ()  # The scenarios that the advised fix could make worse, which a rerun includes.
+
+    @property
+    def is_test(self) -> bool:
+        return self.task is not None and self.task.runs_several
 
     @property
     def heading(self) -> str:
@@ -148,9 +161,9 @@ class Checklist(Struct, frozen=True, kw_only=True):
         return "" if any(row.summary.reason in each.why for each in advice) else row.summary.reason
 
     def list_failures(self) -> tuple[str, ...]:
-        """Return the `--only` names of the scenarios that failed, were inconclusive, or were never reached."""
+        """Return the `--only` names of the scenarios that failed, were inconclusive or unreached, or are `at_risk`."""
         rows = (row for row in self.rows if row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN) or row.is_unreached)
-        return tuple(dict.fromkeys(row.rerun_as for row in rows if row.rerun_as))
+        return tuple(dict.fromkeys([*(row.rerun_as for row in rows if row.rerun_as), *self.at_risk]))
 
     @property
     def can_fast_forward(self) -> bool:

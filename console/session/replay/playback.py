@@ -156,15 +156,15 @@ class ReplaySession(ShownSession):
             self._timeline.add_event(at, "console", clean_line(reason, 300), "bad")
             self._add_frame(at)
 
-    async def build_views(self, every_s: float) -> list[View]:
-        """Return a view for every `every_s` seconds of the recording."""
+    async def evaluate(self) -> None:
+        """Build all frames without playing them, for `read_view`."""
         await self._build_frames()
         self._playing = True
-        views = []
-        for step in range(int(self._record.duration / every_s) + 1):
-            self._set_position(step * every_s)
-            views.append(self.view())
-        return views
+
+    def read_view(self, t: float) -> View:
+        """Jump to time `t`, and return its view."""
+        self._set_position(t)
+        return self.view()
 
     # -- frames -----------------------------------------------------------------------------------------------------
 

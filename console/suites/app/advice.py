@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from console.experiments.hardening import advise_on_data
 from console.model.application import DataStatus, ProbeErrorKind
 from console.model.result_summary import Advice, Suggestion
-from console.tidb.sql_activity import SqlDriver
+from console.suites.proxy_advice import CLOSE_SESSIONS, UNKNOWN_PROXY, SqlProxy
 from console.util.formatting import format_sentence, join_words
+from console.util.structs import replace
 
+from .drivers import DRIVER_FIXES, READ_TIMEOUT_S
 from .result import FaultTrial, Survival
 
 _IDEMPOTENCY_WARNING = "A commit that failed or timed out may have been applied. Retry only idempotent transactions."
@@ -30,40 +32,66 @@ _LAG_ADVICE = Suggestion(
 
 _HANG_FAULTS = ("tidb-pause", "tidb-partition")
 _DISCONNECT_FAULTS = ("cluster-restart", "tidb-kill", "tidb-restart", "rolling-restart")
-_TIMEOUTS = {
-    SqlDriver.GO: "`timeout`, `readTimeout` and `writeTimeout` in the DSN",
-    SqlDriver.CONNECTOR_J: "`connectTimeout` and `socketTimeout` in the JDBC URL",
-    SqlDriver.PYMYSQL: "`connect_timeout`, `read_timeout` and `write_timeout`",
-}
-_VALIDATION = {
-    SqlDriver.GO: "query through `sql.DB`, not a long-lived `sql.Conn`",
-    SqlDriver.CONNECTOR_J: "borrow from a pool such as HikariCP for each request",
-    SqlDriver.PYMYSQL: "use `pool_pre_ping=True` in SQLAlchemy, or `ping(reconnect=True)`",
-}
+_DRIVER_TABLE = "docs/reference/applications.md#driver-timeouts"
+_FAILOVER_RISK = "A shorter timeout fails requests during a store failover."
 
 
-def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
+def list_advice(trials: Sequence[FaultTrial], proxy: SqlProxy = UNKNOWN_PROXY) -> list[str]:
     """Return the suggestions, each prefixed with the faults that it applies to."""
-    faults_by_advice = defaultdict[Suggestion, list[str]](list)
+    faults_by_advice = defaultdict[str, list[str]](list)
     for trial in trials:
         for suggestion in _advise(trial):
-            faults_by_advice[suggestion].append(trial.fault)
-    advice = [f"{join_words(faults)}: {suggestion}" for suggestion, faults in faults_by_advice.items()]
+            faults_by_advice[str(suggestion)].append(trial.fault)
+        for each in advise_on_hang(trial, proxy):
+            faults_by_advice[" ".join(filter(None, (each.why, each.format_next_step(), each.risk)))].append(trial.fault)
+    advice = [f"{join_words(faults)}: {text}" for text, faults in faults_by_advice.items()]
     return advice + list_warnings(trials)
 
 
 def build_advice(trial: FaultTrial) -> Advice:
-    """Return the cause of one fault's verdict, and its fix."""
+    """Return the cause of one fault's verdict and its fix, except for those that `advise_on_hang` gives."""
     suggestions = list(_advise(trial))
     causes = [each.cause for each in suggestions if each.cause] or [trial.reason]
     fixes = [each.fix for each in suggestions]
     return Advice(why=" ".join(map(format_sentence, causes)), fix=" ".join(map(format_sentence, fixes)))
 
 
+def has_hung_on_tidb(trial: FaultTrial) -> bool:
+    """Return whether a SQL app failed because it waited for an unresponsive TiDB server."""
+    has_timed_out = bool(trial.hung_s) or trial.error_kind is ProbeErrorKind.TIMEOUT
+    is_late = trial.verdict in (Survival.AFTER_REVERT, Survival.LATE) and not trial.data.shows_damage
+    return trial.driver is not None and trial.fault in _HANG_FAULTS and has_timed_out and is_late
+
+
+def advise_on_hang(trial: FaultTrial, proxy: SqlProxy) -> tuple[Advice, ...]:
+    """Return the proxy fix and the driver fix for hung requests, or nothing. Either fix works without the other."""
+    if trial.driver is None or not has_hung_on_tidb(trial):
+        return ()
+    if proxy.can_check_http:
+        advice = proxy.advise_http_check(f"{CLOSE_SESSIONS} This needs no code change.")
+    elif proxy.has_http_check:
+        advice = Advice(fix="The proxy needs several failed health checks. Shorten their interval, or raise --within.")
+    else:
+        advice = Advice(fix=proxy.balancer_advice or "TiProxy cannot migrate the sessions of a server that hangs.")
+    why = "Requests hung for as long as the TiDB server did."
+    if trial.verdict is Survival.LATE:
+        why = "Requests waited too long for the unresponsive TiDB server, possibly once for each pooled connection."
+
+    goal = f"{'Or' if proxy.can_check_http else 'In the app,'} time out queries after {READ_TIMEOUT_S}s."
+    fix = DRIVER_FIXES.get(trial.driver)
+    if fix is None:
+        timeouts = Advice(fix=f"{goal} For your driver, see {_DRIVER_TABLE}.", risk=_FAILOVER_RISK)
+    else:
+        where = f"{goal} {trial.driver}: {fix.where}:"
+        timeouts = Advice(fix=where, config=fix.timeouts, risk=f"{_FAILOVER_RISK} {fix.migrations}")
+    return replace(advice, why=why), timeouts
+
+
 def list_warnings(trials: Sequence[FaultTrial]) -> list[str]:
-    """Return the risk of retrying, if the advice suggests retries."""
+    """Return the risk of retrying, if the advice suggests retries, or turns hung requests into errors."""
     suggestions = {each for trial in trials for each in _advise(trial)}
-    return [_IDEMPOTENCY_WARNING] if suggestions & {*_RETRY_ADVICE, *map(_advise_on_pool, trials)} else []
+    needs_retries = suggestions & {*_RETRY_ADVICE, *map(_advise_on_pool, trials)} or any(map(has_hung_on_tidb, trials))
+    return [_IDEMPOTENCY_WARNING] if needs_retries else []
 
 
 def _advise(trial: FaultTrial) -> Iterator[Suggestion]:
@@ -75,6 +103,8 @@ def _advise(trial: FaultTrial) -> Iterator[Suggestion]:
         yield _PANIC_ADVICE
     if trial.data.shows_damage:
         return  # Damaged data can explain any outage, so advice on timeouts would be a guess.
+    if has_hung_on_tidb(trial):
+        return
     if pool_advice := _advise_on_pool(trial):
         yield pool_advice
     elif trial.verdict is Survival.AFTER_REVERT:
@@ -103,28 +133,12 @@ def _advise_on_pool(trial: FaultTrial) -> Suggestion | None:
     """Suggest a connection pool setting for a SQL app, if the evidence points to one."""
     if trial.driver is None:
         return None
-    has_timed_out = bool(trial.hung_s) or trial.error_kind is ProbeErrorKind.TIMEOUT
-    has_hung = trial.fault in _HANG_FAULTS and has_timed_out
-    if has_hung and trial.verdict is Survival.AFTER_REVERT:
-        settings = _name_settings(trial.driver, _TIMEOUTS)
-        fix = f"set network timeouts of a few seconds ({settings})"
-        return Suggestion("requests hung for as long as the TiDB server did", fix)
-    if has_hung and trial.verdict is Survival.LATE:
-        return Suggestion(
-            "requests waited too long for the unresponsive TiDB server, possibly once for each pooled connection",
-            f"lower the pool's validation timeout and the network timeouts ({_name_settings(trial.driver, _TIMEOUTS)})",
-        )
     has_errors = bool(trial.error) and trial.error_kind is ProbeErrorKind.OTHER
     if trial.fault in _DISCONNECT_FAULTS and has_errors and trial.verdict is Survival.NEVER:
+        fix = DRIVER_FIXES.get(trial.driver)
+        settings = f"see {_DRIVER_TABLE}" if fix is None else f"{trial.driver}: {fix.reconnect}"
         return Suggestion(
             "requests kept failing although new connections worked, so the app does not replace closed connections",
-            f"reconnect after an error, or validate before use ({_name_settings(trial.driver, _VALIDATION)})",
+            f"reconnect after an error, or validate before use ({settings})",
         )
     return None
-
-
-def _name_settings(driver: SqlDriver, settings: Mapping[SqlDriver, str]) -> str:
-    """Return the settings for the app's driver. If it is unknown, list those of all known drivers as examples."""
-    if driver in settings:
-        return f"{driver}: {settings[driver]}"
-    return "for example, " + "; ".join(f"{name}: {text}" for name, text in settings.items())

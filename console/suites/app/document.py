@@ -2,183 +2,76 @@
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Iterator
+from pathlib import PurePath
 
 from console.experiments.runs.session_application import list_application_options
 from console.model.application import (
-    MAX_QUOTED_ERROR_LENGTH,
-    NOT_VERIFIED,
+    PROBES_PER_S,
     SIMULATED_SCHEME,
     DataStatus,
-    Period,
-    ProbeErrorKind,
     SimulatedKind,
 )
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome
 from console.model.result_summary import REVERT_STEP, Advice, ResultSummary, merge_advice
-from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart, format_figure
-from console.model.view import ChartMark
+from console.model.results.checklist import Checklist, Facts
 from console.settings import ApplicationSettings
-from console.suites.checklist import add_hang, count_verdicts, finish_checklist, limit_rerun_to_failures
+from console.suites.checklist import count_verdicts, finish_checklist
 from console.suites.shell_options import ShellOptions
+from console.suites.topology import summarize_topology
+from console.tidb.sql_activity import SqlDriver
 from console.tikv.server_ends import list_seen_crashes
-from console.util.formatting import elide_middle, format_sentence, join_words
+from console.util.formatting import elide_middle, join_words
+from console.util.safe_output import clean_structure
 from console.util.structs import replace
 
-from .advice import build_advice, list_warnings
+from .advice import advise_on_hang, build_advice, has_hung_on_tidb, list_warnings
+from .drivers import READ_TIMEOUT_S
 from .report import ApplicationResult
-from .result import FaultTrial, Survival
+from .result import Survival
 
 MAX_FACT_LENGTH = 150
-BRIEF_OUTPUT_LINES = 5  # Shown for an app that did not crash, whose output is mostly routine.
+MAX_SUBJECT_WORDS = 3
+FAULT_AT_RISK = "store-kill"  # A timeout or a health check that fires too early turns its stall into errors.
+TIMEOUT_WITHIN_S = READ_TIMEOUT_S + 15.0  # A request hangs until its timeout, and may first have waited in a queue.
 _STATUS_BY_RESULT = {"PASS": CheckStatus.PASS, "FAIL": CheckStatus.FAIL}
-_TIMED_VERDICTS = (Survival.SURVIVED, Survival.LATE, Survival.AFTER_REVERT, Survival.NEVER)
-
-
-def build_row(trial: FaultTrial, chart: ScenarioChart | None, within_s: float) -> ChecklistRow:
-    status = None if trial.verdict is Survival.SKIPPED else trial.verdict.status
-    verdict = "SKIP" if status is None else status.label
-    if trial.rollback is not Outcome.COMPLETE:
-        verdict = f"REVERT {trial.rollback.value}"
-        status = CheckStatus.FAIL
-    summary = ResultSummary(
-        status=status,
-        verdict=f"{verdict}: {format_sentence(trial.reason)}",
-        client_impact=_describe_impact(trial),
-        data="not checked" if trial.data == NOT_VERIFIED else trial.data.summarize(),
-        advice=(replace(build_advice(trial), why=""),),
-    )
-    clients = trial.verdict.label if trial.rollback is Outcome.COMPLETE else "not reverted"
-    lag_s = _find_deciding_lag(trial, within_s)
-    return ChecklistRow(
-        name=trial.fault,
-        clients=clients if lag_s is None else summary.client_impact,
-        figure="" if lag_s is None else _format_lag(trial, lag_s, within_s),
-        figure_s=lag_s,
-        columns=tuple(_list_columns(trial)),
-        verdict=verdict,
-        status=status,
-        target=trial.target,
-        summary=summary,
-        details=tuple(_list_details(trial)),
-        checks=trial.checks,
-        chart=chart and _mark_recovery(chart, trial),
-        runs=(trial.run,) if trial.run else (),
-        rerun_as=trial.fault,
-    )
-
-
-def _find_deciding_lag(trial: FaultTrial, within_s: float) -> float | None:
-    """Return the app's lag, unless something else decided the verdict, such as a crash or a missed failover."""
-    if trial.lag_s is None or trial.verdict not in _TIMED_VERDICTS:
-        return None
-    if trial.verdict is Survival.SURVIVED and trial.rollback is Outcome.COMPLETE:
-        return trial.lag_s if trial.lag_s <= within_s else None
-    return trial.lag_s if trial.lag_s > within_s else None
-
-
-def _format_lag(trial: FaultTrial, lag_s: float, within_s: float) -> str:
-    is_lower_bound = trial.verdict in (Survival.AFTER_REVERT, Survival.NEVER)
-    return (">" if is_lower_bound else "") + format_figure(lag_s, within_s)
-
-
-def _list_columns(trial: FaultTrial) -> Iterator[tuple[str, str]]:
-    if trial.reverted_s is not None and not trial.is_cut_short and not _is_lag_a_hang(trial):
-        yield "cluster back", _format_recovery(trial.cluster_back_s)
-        yield "app back", _format_recovery(trial.application_back_s)
-    if trial.data.status is not DataStatus.NOT_CHECKED:
-        yield "verify", trial.data.status.label
-
-
-def _mark_recovery(chart: ScenarioChart, trial: FaultTrial) -> ScenarioChart:
-    """Throughput can return while a request still hangs, so the mark follows the time that decided the verdict."""
-    marks = [(t, mark) for t, mark in chart.marks if mark not in (ChartMark.RECOVERED, ChartMark.CLUSTER_RECOVERED)]
-    if trial.cluster_back_s and trial.lag_s:  # The lag is counted from here.
-        marks.append((chart.injected_at + trial.cluster_back_s, ChartMark.CLUSTER_RECOVERED))
-    if trial.application_back_s and trial.verdict is not Survival.AFTER_REVERT:
-        marks.append((chart.injected_at + trial.application_back_s, ChartMark.RECOVERED))
-    if trial.hung_s > trial.longest_stall_s:
-        ended = chart.injected_at + trial.hung_until_s
-        seconds, is_lower_bound = _measure_hang(trial)
-        chart = add_hang(chart, Period(ended - seconds, ended), is_lower_bound=is_lower_bound)
-    return replace(chart, marks=tuple(sorted(marks)))
-
-
-def _is_lag_a_hang(trial: FaultTrial) -> bool:
-    is_late = trial.verdict in (Survival.LATE, Survival.AFTER_REVERT)
-    return is_late and trial.hung_s > trial.longest_stall_s and trial.hung_until_s == trial.application_back_s
-
-
-def _measure_hang(trial: FaultTrial) -> tuple[float, bool]:
-    """Return how long a request hung, and whether that is a lower bound. If it decided the verdict, this is the lag."""
-    if trial.lag_s is not None and _is_lag_a_hang(trial):
-        return trial.lag_s, trial.verdict is Survival.AFTER_REVERT
-    return trial.hung_s, False
-
-
-def _format_recovery(seconds: float | None) -> str:
-    if seconds is None:
-        return "never"
-    return f"{max(1, round(seconds))}s" if seconds else "stayed up"
-
-
-def _describe_impact(trial: FaultTrial) -> str:
-    if trial.outage_s is None:
-        return "not measured"
-    if trial.verdict is Survival.NEVER:
-        return "stayed down"
-    if trial.hung_s > trial.longest_stall_s:
-        return "a request hung" if _is_lag_a_hang(trial) else f"a request hung {trial.hung_s:.0f}s"
-    if not trial.stalls:
-        return "some errors" if trial.error else "no stall"
-    is_open = trial.is_cut_short or trial.application_back_s is None
-    return f"stalled {'>' if is_open else ''}{trial.longest_stall_s:.0f}s"
-
-
-def _list_details(trial: FaultTrial) -> list[str]:
-    details = [f"Panic: {panic}" for panic in trial.panics]
-    if trial.verdict is Survival.SURVIVED and not details:
-        return []
-    if trial.control:
-        details.append(format_sentence(trial.control))
-    if trial.error and trial.verdict not in (Survival.SURVIVED, Survival.VERIFY_FAILED):
-        has_outlasted_probe = trial.hung_s and trial.error_kind is ProbeErrorKind.TIMEOUT
-        caveat = " (the probe's own limit; the app kept waiting)" if has_outlasted_probe else ""
-        details.append(f"Last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}{caveat}")
-    outputs = {
-        "Last app output": trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:],
-        "Output of the restarted process": trial.control_output[-BRIEF_OUTPUT_LINES:],
-        "Verify output": trial.data.output if trial.data.status in (DataStatus.FAILED, DataStatus.INCONCLUSIVE) else (),
-    }
-    details += ["\n| ".join((f"{title}:", *lines)) for title, lines in outputs.items() if lines]
-    details += [f"Log: {path}" for path in trial.logs]
-    return [*details, f"Report: `chaos-console experiment report {trial.run}`"] if trial.run else details
+_NAME = re.compile(r"[A-Za-z][\w.+-]*")
 
 
 def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOptions) -> Checklist:
     """Finish the checklist with the result of the test. `shell` must not include the app's options."""
     application = result.application
-    fixed = _fix_sample_app(application) if result.overall == "FAIL" else application
-    shell = replace(shell, test=(*shell.test, *shlex.split(" ".join(list_application_options(fixed)))))
+    has_hung = any(map(has_hung_on_tidb, result.trials))
+    checklist = replace(checklist, at_risk=(FAULT_AT_RISK,) if has_hung else ())
     outcome = count_verdicts(checklist.rows, passed="passed", failed="failed")
     summary = ResultSummary(
         status=_STATUS_BY_RESULT.get(result.overall, CheckStatus.UNKNOWN),
         verdict=f"{result.overall}: {outcome}",
         data=_describe_data(result),
         data_label="" if application.verify else "data not checked",
-        advice=_list_advice(result, shell.format_command("app test")),
         next_steps=tuple(_list_next_steps(result)),
     )
+    finished = finish_checklist(checklist, summary, [trial.rollback for trial in result.trials])
+
+    has_proxy_fix = has_hung and result.proxy.can_check_http
+    failures = [trial for trial in result.trials if trial.verdict.is_failure]
+    needs_app_fix = any(not (has_proxy_fix and has_hung_on_tidb(trial)) for trial in failures)
+    fixed = _fix_sample_app(application) if needs_app_fix else application
+    shell = _add_app(replace(shell, only=finished.list_failures() or shell.only), fixed)
+    rerun = result.proxy.add_http_check(shell) if has_proxy_fix else shell
     skip_reasons = dict.fromkeys(trial.reason for trial in result.trials if trial.verdict is Survival.SKIPPED)
     crashes = list_seen_crashes(result.view.cluster, result.view.incidents)
     facts = [("Crash", crash.summary) for crash in crashes]
     if checklist.earlier_figures and application.is_simulated and application == _fix_sample_app(application):
         facts.append(("Fix", "This run used the sample app that times out its requests, and then reconnects."))
-    finished = replace(
-        finish_checklist(checklist, summary, [trial.rollback for trial in result.trials]),
+    elif checklist.earlier_figures and result.proxy.has_http_check:
+        facts.append(("Fix", "This run used HTTP health checks in the proxy."))
+    data_objective = ", and its data stays correct" if application.verify else ""
+    return replace(
+        finished,
+        summary=replace(summary, advice=_list_advice(result, shell)),
         limit_s=application.within,
         facts=tuple(facts),
         notes=(
@@ -188,10 +81,47 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
             ("Regions", result.regions_text),
             ("Tables", elide_middle(", ".join(result.tables or ()), MAX_FACT_LENGTH)),
         ),
-        simulator_options=(*shell.cluster, *shell.test) if application.is_simulated else (),
-        has_simulated_fix=fixed != application,
+        setup=_describe_setup(result),
+        subject=_name_app(application),
+        objective=(
+            f"Once the cluster can serve requests, the app stays down, or keeps a request waiting, for at most "
+            f"{application.within:g}s (app lag){data_objective}. A brief burst of errors is counted, but allowed."
+        ),
+        simulator_options=(*rerun.cluster, *rerun.test, *rerun.app) if application.is_simulated else (),
+        has_simulated_fix=application.is_simulated and (fixed != application or has_proxy_fix),
     )
-    return limit_rerun_to_failures(finished, "app test", shell)
+
+
+def _add_app(shell: ShellOptions, application: ApplicationSettings) -> ShellOptions:
+    return replace(shell, app=tuple(shlex.split(" ".join(list_application_options(application)))))
+
+
+def _name_app(application: ApplicationSettings) -> str:
+    """Return a name such as `node server.js`. It omits options and connection strings, which a fix may change."""
+    if application.is_simulated:
+        return "sample app"
+    words = [PurePath(word).name for word in clean_structure(application.command) if not set(word) & set(":@={")]
+    names = [word for word in words if _NAME.fullmatch(word)]
+    return " ".join(names[:MAX_SUBJECT_WORDS]) or _describe_probe(application)
+
+
+def _describe_probe(application: ApplicationSettings) -> str:
+    method = application.request or ("POST" if application.data else "GET")
+    return str(clean_structure(application.check or f"{method} {application.url}"))
+
+
+def _describe_setup(result: ApplicationResult) -> Facts:
+    application = result.application
+    driver = next((trial.driver for trial in result.trials if trial.driver not in (None, SqlDriver.UNKNOWN)), "")
+    command = shlex.join(clean_structure(application.command)) or "started outside the console"
+    requests = "simulated" if application.is_simulated else _describe_probe(application)
+    return (
+        ("App", application.url if application.is_simulated else command),
+        ("Driver", str(driver or "")),
+        ("Requests", f"{requests}, up to {PROBES_PER_S} per second"),
+        ("Cluster", summarize_topology(result.servers)),
+        ("Proxy", "" if result.tables is None else result.proxy.describe()),
+    )
 
 
 def _fix_sample_app(application: ApplicationSettings) -> ApplicationSettings:
@@ -204,18 +134,31 @@ def _fix_sample_app(application: ApplicationSettings) -> ApplicationSettings:
     )
 
 
-def _list_advice(result: ApplicationResult, rerun_command: str) -> tuple[Advice, ...]:
-    """Explain each problem once, and end with the command that tests the fixes."""
+def _list_advice(result: ApplicationResult, shell: ShellOptions) -> tuple[Advice, ...]:
+    """Explain each problem once, and end with the commands that test the fixes."""
     advice_by_fault = []
     for trial in sorted(result.trials, key=lambda trial: not trial.verdict.is_failure):
         advice = build_advice(trial)
-        if advice.fix or trial.verdict not in (Survival.SURVIVED, Survival.SKIPPED):
+        if advice.fix or not (trial.verdict in (Survival.SURVIVED, Survival.SKIPPED) or has_hung_on_tidb(trial)):
             advice_by_fault.append((trial.fault, advice))
     merged = merge_advice(advice_by_fault)
+    warning = "".join(list_warnings(result.trials))
+    if hung := [trial for trial in result.trials if has_hung_on_tidb(trial)]:
+        proxy_fix, timeouts = advise_on_hang(hung[0], result.proxy)
+        commands = result.proxy.list_commands(shell, "app test") if result.proxy.can_check_http else ()
+        names = tuple(trial.fault for trial in hung) if merged else ()
+        within_s = max(result.application.within, TIMEOUT_WITHIN_S)
+        patient = _add_app(shell, replace(_fix_sample_app(result.application), within=within_s))
+        risk = f"Requests still hang until the timeout, so this rerun allows {within_s:g}s. {timeouts.risk} {warning}"
+        return (
+            *merged,
+            replace(proxy_fix, commands=commands, scenarios=names),
+            replace(timeouts, risk=risk, commands=(patient.format_command("app test"),)),
+        )
     if result.exit_code == ExitCode.OK:
         return merged
     *others, last = merged or [Advice()]
-    return (*others, replace(last, risk="".join(list_warnings(result.trials)), commands=(rerun_command,)))
+    return (*others, replace(last, risk=warning, commands=(shell.format_command("app test"),)))
 
 
 def _describe_data(result: ApplicationResult) -> str:

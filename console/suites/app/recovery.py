@@ -123,6 +123,8 @@ def evaluate_trial(
     cluster_recovery_s = max(0.0, downtime.cluster_recovered_at - start)
     has_failed_probe = _has_failed_since(application, start)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > start)
+    sent_since = start - baseline.latency_s  # The fault also fails a probe that is in flight.
+    failed, timeouts = (sum(t >= sent_since for t in times) for times in (application.failures, application.timeouts))
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
@@ -139,6 +141,8 @@ def evaluate_trial(
         hung_s=round(downtime.hang.seconds, 1),
         hung_until_s=round(downtime.hang.ended - start, 1),
         has_missed_app=has_missed_app,
+        errors=failed - timeouts,
+        timeouts=timeouts,
     )
 
 
@@ -187,6 +191,11 @@ def _judge_recovery(
         return _Judgment(hang_verdict, hang_reason, downtime.hang_lag_s, downtime.hang.ended - injected.began)
     outage = downtime.reported_outage
     recovery_s = outage.ended - injected.began if outage else 0.0
+    if verdict is Survival.SURVIVED and downtime.hang_lag_s > downtime.lag_s:
+        hung, lag = (format_duration(round(each, 1)) for each in (downtime.hang.seconds, downtime.hang_lag_s))
+        part = "" if hung == lag else f", {lag} of it after the cluster had failed over"
+        reason = f"a request hung for {hung}{part} (limit: {within_s:g}s)"
+        return _Judgment(verdict, reason, downtime.hang_lag_s, recovery_s)
     return _Judgment(verdict, reason, downtime.lag_s, recovery_s)
 
 

@@ -11,6 +11,8 @@ from console.model.application import DataStatus
 from console.model.exit_codes import ExitCode
 from console.model.view import View
 from console.settings import ApplicationSettings
+from console.suites.proxy_advice import SqlProxy
+from console.suites.topology import ServerRow
 
 from .advice import list_advice
 from .result import FaultTrial, Survival, choose_exit_code
@@ -25,6 +27,8 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
     regions_text: str
     probe_uses_cluster: bool | None
     tables: Sequence[str] | None = None  # None for a KV app.
+    proxy: SqlProxy = SqlProxy()
+    servers: Sequence[ServerRow] = ()
     view: View  # The session's final view.
     interrupt_code: int | None = None  # The exit code for the signal that ended the test.
 
@@ -51,9 +55,10 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
         return verified[-1] if verified else None
 
 
-def to_data(result: ApplicationResult) -> dict[str, Any]:
+def to_data(result: ApplicationResult, test_id: str) -> dict[str, Any]:
     """Return the object that `--json` prints."""
     return {
+        "id": test_id,
         "project": result.view.project,
         "mode": result.view.mode.value,
         "application": to_builtins(result.application),
@@ -66,7 +71,7 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
             {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": format_result(trial)}
             for trial in result.trials
         ],
-        "advice": list_advice(result.trials),
+        "advice": list_advice(result.trials, result.proxy),
         "record": result.view.record_path or None,
         "exit_code": result.exit_code,
     }

@@ -13,6 +13,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
 from console.tidb.sql_activity import SqlDriver
+from console.util.formatting import pluralize
 
 
 class Survival(LabeledEnum):
@@ -64,13 +65,15 @@ class FaultTrial(Struct, frozen=True):
     data: Verification = NOT_VERIFIED
     probe_uses_cluster: bool | None = None  # None if this fault gives no evidence either way.
     logs: tuple[str, ...] = ()  # Log file paths.
-    hung_s: float = 0.0  # How long a request hung after its probe timed out. TiDB faults only.
+    hung_s: float = 0.0  # How long a request hung, even beyond its probe's timeout. TiDB faults only.
     driver: SqlDriver | None = None  # Set only for SQL apps.
     has_missed_app: bool = False  # No probe reached the hung TiDB server, so the fault must be repeated.
     is_cut_short: bool = False  # The trial ended before the recovery was observed, so its times are incomplete.
     crashes: tuple[str, ...] = ()  # Server crashes, one line each.
     checks: tuple[CheckResult, ...] = ()
     hung_until_s: float = 0.0  # When the request of `hung_s` ended.
+    errors: int = 0  # The probes that returned an error, from the injection until the end of the trial.
+    timeouts: int = 0  # The probes that got no response in time. The app may still have completed them.
 
     @property
     def longest_stall_s(self) -> float:
@@ -83,6 +86,30 @@ class FaultTrial(Struct, frozen=True):
         if not self.stalls and (self.reverted_s is None or self.is_cut_short):
             return None
         return round(self.longest_stall_s, 1)
+
+    def describe_impact(self) -> str:
+        """Return what the app's users experienced, such as `stalled 16s, 3 errors`."""
+        if self.outage_s is None:
+            return "not measured"
+        effects = []
+        if self.verdict is Survival.NEVER:
+            effects.append("stayed down")
+        elif self.hung_s > self.longest_stall_s:
+            effects.append("a request hung" if self.is_lag_a_hang else f"a request hung {self.hung_s:.0f}s")
+        elif self.stalls:
+            is_open = self.is_cut_short or self.application_back_s is None
+            effects.append(f"stalled {'>' if is_open else ''}{self.longest_stall_s:.0f}s")
+        elif self.timeouts:
+            effects.append(pluralize(self.timeouts, "timeout"))
+        if self.errors:
+            effects.append(pluralize(self.errors, "error"))
+        return ", ".join(effects) or "no stall"
+
+    @property
+    def is_lag_a_hang(self) -> bool:
+        """Whether a hung request decided the verdict."""
+        is_late = self.verdict in (Survival.LATE, Survival.AFTER_REVERT)
+        return is_late and self.hung_s > self.longest_stall_s and self.hung_until_s == self.application_back_s
 
     @property
     def exit_code(self) -> ExitCode:

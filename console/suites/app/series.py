@@ -16,17 +16,19 @@ from console.session.clients.application_controller import NotReadyError
 from console.suites.checklist import capture_chart
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import WARNING_STEP, Phase, ProgressListener
+from console.suites.proxy_advice import SqlProxy, read_proxy
 from console.suites.runner import InconclusiveError, TrialError, defer_interrupt
 from console.suites.series import Series
+from console.suites.topology import ServerRow, list_servers
 from console.tikv.key_encoding import ALL_KEYS
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
-from .document import build_row
 from .faults import API_V2_REFUSAL, FAULT_ESTIMATE_S, ApplicationFault
 from .regions import RegionCoverage, RegionSpreader
 from .report import ApplicationResult
 from .result import FaultTrial, Survival
+from .rows import build_row
 from .sql_targets import SqlTargets
 from .stored_run import store_trial
 from .trial import ApplicationTrial, SeriesState
@@ -66,6 +68,8 @@ class ApplicationTest(Series[ApplicationFault]):
         self._is_chosen = False
         self._is_complete = False
         self._charts: dict[str, ScenarioChart | None] = {}
+        self._proxy = SqlProxy()
+        self._servers: Sequence[ServerRow] = ()
         self.coverage = RegionCoverage()
 
     def build_result(self) -> ApplicationResult:
@@ -77,6 +81,8 @@ class ApplicationTest(Series[ApplicationFault]):
             regions_text=self.coverage.describe(),
             probe_uses_cluster=self._state.probe_uses_cluster,
             tables=self.tables,
+            proxy=self._proxy,
+            servers=self._servers,
             view=self._session.view(),
             interrupt_code=None if self._is_complete else ExitCode.INTERRUPTED,
         )
@@ -96,6 +102,9 @@ class ApplicationTest(Series[ApplicationFault]):
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
         await self._identify_tables()
+        self._servers = await list_servers(self._harness)
+        if self._state.sql is not None:
+            self._proxy = await read_proxy(self._harness)
         if self.tables == []:
             self.coverage = RegionCoverage(note="not measured; the probe touches no table")
             return
@@ -195,7 +204,7 @@ class ApplicationTest(Series[ApplicationFault]):
 
     def _update_rows(self, names: Iterable[str]) -> None:
         self.progress.update_rows(
-            build_row(self._results[name], self._charts.get(name), self._settings.within) for name in names
+            build_row(self._results[name], self._charts.get(name), self._settings.within, self._proxy) for name in names
         )
 
     async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
@@ -226,4 +235,6 @@ class ApplicationTest(Series[ApplicationFault]):
                     await defer_interrupt(self._store_result(trial))
 
     async def _store_result(self, trial: ApplicationTrial) -> None:
-        self._results[trial.name] = await store_trial(trial.record, self._results[trial.name], trial.evidence)
+        self._results[trial.name] = await store_trial(
+            trial.record, self._results[trial.name], trial.evidence, self._proxy
+        )

@@ -22,6 +22,8 @@ from console.model.fault import Injection, Revert
 from console.model.fault_types import FAULTS
 from console.model.results.run_values import RunEvent
 from console.suites.evidence import Evidence
+from console.suites.proxy_advice import SqlProxy
+from console.util.formatting import join_words, pluralize
 from console.util.structs import replace
 
 from .advice import list_advice
@@ -86,7 +88,7 @@ class TrialRecord:
         self.add_mark(RunEvent.REVERT_FINISHED, ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
 
 
-async def store_trial(record: TrialRecord, trial: FaultTrial, evidence: Evidence) -> FaultTrial:
+async def store_trial(record: TrialRecord, trial: FaultTrial, evidence: Evidence, proxy: SqlProxy) -> FaultTrial:
     """Save the trial as a run, with its files, and return it with the run ID. Raises StorageError or OSError."""
     session = record.session
     harness = record.harness
@@ -94,6 +96,7 @@ async def store_trial(record: TrialRecord, trial: FaultTrial, evidence: Evidence
     run = _build_run(record, trial, await harness.find_scratch())
     versions = await read_versions(harness.actor.lab)
     run = replace(run, versions=versions, roles=map_roles(session.cluster, versions), crashes=evidence.crashes or ())
+    run = replace(run, advice=tuple(list_advice([trial], proxy)))
     folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))
@@ -112,7 +115,8 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
     deviated: set[str] = set()
     for sample in record.samples:
         deviated.update(sample.deviating)
-    stall = f"The app stalled for {trial.longest_stall_s:.0f}s"
+    effects = [f"stalled for {trial.longest_stall_s:.0f}s"] if trial.stalls else []
+    effects += [f"failed {pluralize(failed, 'request')}"] if (failed := trial.errors + trial.timeouts) else []
     return Run(
         id=record.run_id,
         experiment=_build_experiment(record, trial, application.within),
@@ -131,7 +135,6 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         detection_s=min((seconds for _, seconds in detection_times), default=None),
         seen=detection_times,
         unexpected=_list_unexpected_output(trial),
-        advice=tuple(list_advice([trial])),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
         steady_before=True,
         steady_after=trial.application_back_s is not None,
@@ -139,7 +142,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         rerun_command=" ".join([*command, *list_application_options(application)]),
         how=describe_conditions(harness),
         outage_s=trial.outage_s,
-        outage=stall if trial.stalls else "",
+        outage=f"The app {join_words(effects)}" if effects else "",
     )
 
 

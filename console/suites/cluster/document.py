@@ -11,13 +11,13 @@ from console.model.results.checklist import Checklist, ChecklistRow, Facts
 from console.model.view import Mode
 from console.suites.checklist import count_verdicts, finish_checklist, limit_rerun_to_failures
 from console.suites.series import INTERRUPTED
+from console.suites.topology import summarize_topology
 from console.util.formatting import join_words
 from console.util.structs import replace
 
-from .explanation import HTTP_CHECK_OPTIONS, add_http_check, advise_http_check
 from .results import ClusterReport, DataResult, DataVerdict, ScenarioVerdict
 from .rows import build_row, describe_data
-from .summary import describe_assumption, summarize_topology
+from .summary import describe_assumption
 
 MAX_LISTED_LOCATIONS = 12
 
@@ -27,17 +27,22 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     summary = _summarize_report(report, rows)
     is_simulated = report.mode == Mode.SIMULATED
     has_fix = is_simulated and any(each.config and each.commands for each in summary.advice)
-    rerun = add_http_check(report.shell) if has_fix else report.shell
+    rerun = report.proxy.add_http_check(report.shell) if has_fix else report.shell
     facts = [("Stopped", _describe_stop(report))] if report.stop_reason else []
     facts += [("Warning", warning) for warning in report.warnings]
     finished = replace(
         finish_checklist(checklist, summary, [run.rollback for run in report.runs]),
-        title="Cluster test with HTTP checks" if HTTP_CHECK_OPTIONS[1] in report.shell.test else "",
+        title="Cluster test with HTTP checks" if is_simulated and report.proxy.has_http_check else "",
         rows=rows,
         limit_s=report.rto_s,
         facts=tuple(facts),
         notes=(("Assumes", describe_assumption(report)), *_explain_harmless_disk_hang(rows)),
         setup=_describe_setup(report),
+        subject=report.project,
+        objective=(
+            f"Service returns within {report.rto_s:g}s of a failure (the recovery time objective, or RTO), while the "
+            "failed servers are still down. No request hangs for longer, and no acknowledged write is lost."
+        ),
         simulator_options=(*rerun.cluster, *rerun.test) if is_simulated else (),
         has_simulated_fix=has_fix,
     )
@@ -86,8 +91,8 @@ def _list_advice(report: ClusterReport) -> tuple[Advice, ...]:
             if scenario.verdict is verdict:
                 advice = scenario.advice or Advice(fix=scenario.next_step)
                 advice_by_name.append((scenario.name, replace(advice, why=advice.why or scenario.explanation)))
-    if report.status is CheckStatus.PASS and HTTP_CHECK_OPTIONS[1] in report.shell.test and not advice_by_name:
-        return (advise_http_check("This run used HTTP health checks.", report.proxy_fix),)
+    if report.status is CheckStatus.PASS and report.proxy.has_http_check and not advice_by_name:
+        return (report.proxy.advise_http_check("This run used HTTP health checks."),)
     return merge_advice(advice_by_name)
 
 
@@ -120,7 +125,7 @@ def _describe_setup(report: ClusterReport) -> Facts:
     for server in report.servers:
         location = f"zone {server.zone or 'unknown'}" if has_zones else server.host
         names_by_location.setdefault(location, []).append(server.name)
-    facts = [("Workload", report.workload), ("Cluster", summarize_topology(report.servers))]
+    facts = [("Workload", report.workload), ("Cluster", f"{report.project}: {summarize_topology(report.servers)}")]
     if 1 < len(names_by_location) <= MAX_LISTED_LOCATIONS:
         facts += [("", f"{location}: {format_names(names)}") for location, names in sorted(names_by_location.items())]
-    return tuple(facts)
+    return (*facts, ("Proxy", report.proxy.describe())) if report.through_sql else tuple(facts)

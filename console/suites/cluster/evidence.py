@@ -8,6 +8,7 @@ from console.faults.scratch.record import ScratchRecord
 from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.suites.evidence import Evidence
+from console.suites.proxy_advice import SqlProxy
 from console.suites.shell_options import ShellOptions
 
 from .hung_requests import RequestWaits
@@ -23,9 +24,7 @@ class ScenarioEvidence(Evidence):
     rto_s: float
     client_timeout_s: float | None = None  # The read timeout that the user's applications are assumed to have.
     has_tidb: bool = False
-    has_tiproxy: bool = False
-    balancer_advice: str = ""  # See `Traits`.
-    proxy_fix: str = ""  # See `ClusterReport`.
+    proxy: SqlProxy = field(default_factory=SqlProxy)
     is_simulated: bool = False
     scratch: ScratchRecord | None = None
     shell: ShellOptions = field(default_factory=ShellOptions)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from console.faults.scratch.evidence import format_place, format_up_command
+from console.faults.scratch.evidence import format_place
 from console.model.result_summary import Advice
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait
 from console.monitor.impact.thresholds import MIN_HUNG_S
-from console.suites.shell_options import ShellOptions
+from console.suites.proxy_advice import CLOSE_SESSIONS
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.structs import replace
 
@@ -16,7 +16,6 @@ from .scenarios import Scope
 
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.
 REPLAY_STEP = "See what the clients waited for: `chaos-console replay`."
-HTTP_CHECK_OPTIONS = ("--set", "proxy.health-check=http")
 
 
 def diagnose_delay(evidence: ScenarioEvidence) -> Advice | None:
@@ -45,42 +44,23 @@ def _recommend_tuning(why: str, experiment: str, evidence: ScenarioEvidence) -> 
 
 def _recommend_proxy_setting(evidence: ScenarioEvidence) -> Advice:
     why = "Storage was available, but clients stayed on a failed TiDB server."
-    if evidence.has_tiproxy:
+    proxy = evidence.proxy
+    if proxy.has_tiproxy:
         fix = (
             "TiProxy cannot migrate the sessions of a server that fails abruptly. Make your applications reconnect, "
             "give them a read timeout, and pass it as `--client-timeout`."
         )
         return Advice(why=why, fix=fix)
-    if evidence.balancer_advice:
-        return Advice(why=why, fix=evidence.balancer_advice)
+    if proxy.balancer_advice:
+        return Advice(why=why, fix=proxy.balancer_advice)
     if evidence.scenario.kind is FaultType.KILL:
-        return replace(advise_http_check("Use a proxy with health checks.", evidence.proxy_fix), why=why)
-
-    shell = evidence.shell
-    settings = shell.test if evidence.scratch is None else evidence.scratch.spec.settings
-    if HTTP_CHECK_OPTIONS[1] in settings:
+        return replace(proxy.advise_http_check("Use a proxy with health checks."), why=why)
+    if proxy.has_http_check:
         return Advice(
             why=why, fix="The proxy needs several failed health checks. Shorten their interval, or raise --rto."
         )
-    commands = [shell.format_command("cluster test")]
-    if evidence.is_simulated:
-        commands = [add_http_check(shell).format_command("cluster test")]
-    elif evidence.scratch is not None:
-        commands[:0] = ["chaos-console down", " ".join([format_up_command(evidence.scratch), *HTTP_CHECK_OPTIONS])]
-    advice = advise_http_check("Make the proxy detect that, and close its sessions.", evidence.proxy_fix)
-    return replace(advice, why=why, commands=() if evidence.command else tuple(commands))
-
-
-def advise_http_check(goal: str, proxy_fix: str) -> Advice:
-    if not proxy_fix:
-        return Advice(fix=f"{goal} For HAProxy, see docs/cluster-test.md#hung-connections.")
-    return Advice(
-        fix=f"{goal} In HAProxy, replace all server lines with these, and keep their other options:", config=proxy_fix
-    )
-
-
-def add_http_check(shell: ShellOptions) -> ShellOptions:
-    return replace(shell, test=(*shell.test, *HTTP_CHECK_OPTIONS))
+    commands = () if evidence.command else proxy.list_commands(evidence.shell, "cluster test")
+    return replace(proxy.advise_http_check(CLOSE_SESSIONS), why=why, commands=commands)
 
 
 def explain_pass(evidence: ScenarioEvidence) -> str:

@@ -17,8 +17,10 @@ from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import Progress, ProgressListener
+from console.suites.proxy_advice import read_proxy
 from console.suites.runner import TrialError
 from console.suites.shell_options import ShellOptions
+from console.suites.topology import list_servers
 from console.util.data_folder import claim_path, make_private_folder
 from console.util.structs import replace
 
@@ -28,7 +30,7 @@ from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResul
 from .rows import build_row
 from .scenarios import Scenario
 from .series import run_scenarios
-from .setup import build_proxy_fix, check_prerequisites, describe_workload, list_servers, list_warnings, start_workload
+from .setup import check_prerequisites, describe_workload, list_warnings, start_workload
 from .watch import ClusterWatch
 
 HEALTH_TIMEOUT_S = 20.0
@@ -124,7 +126,7 @@ async def prepare_test(
         may_use_virtual_ip=bool(address) and not list_servers_beside(address, harness.session.cluster),
         warnings=[*list_reach_warnings(plan), *await list_warnings(harness)],
         servers=await list_servers(harness),
-        proxy_fix=await build_proxy_fix(harness.actor.lab),
+        proxy=await read_proxy(harness),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),
         shell=shell,

@@ -18,6 +18,7 @@ from console.model.fault import Refusal, TransientRefusal
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
+from console.model.results.scenario_text import OTHER_LOCATION_SUFFIX
 from console.model.servers.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.servers.locations import apply_hierarchy
 from console.model.servers.placement import Placement
@@ -28,7 +29,6 @@ from .results import ScenarioResult, ScenarioVerdict
 from .scenarios import (
     ABSENCE_BY_SCOPE,
     DOMAIN_TYPE_BY_SCOPE,
-    OTHER_LOCATION_SUFFIX,
     Scenario,
     ScenarioTarget,
     Scope,

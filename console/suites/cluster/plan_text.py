@@ -6,12 +6,13 @@ from collections.abc import Sequence
 
 from console.model.component import Role
 from console.model.view import Mode
+from console.suites.topology import summarize_topology
 from console.util.formatting import join_words
 
 from .plan import PlannedScenario
 from .results import ClusterReport
 from .scenarios import DOMAIN_TYPE_BY_SCOPE, TARGET_ROLE_BY_SCOPE, Scenario, Scope
-from .summary import describe_assumption, summarize_topology
+from .summary import describe_assumption
 
 
 def list_facts(report: ClusterReport) -> list[tuple[str, str]]:

@@ -17,7 +17,9 @@ from console.model.result_summary import Advice
 from console.model.results.checklist import ScenarioChart
 from console.model.sql.error_codes import ErrorCodes
 from console.monitor.impact.recovery import Bounds
+from console.suites.proxy_advice import SqlProxy
 from console.suites.shell_options import ShellOptions
+from console.suites.topology import ServerRow
 from console.util.structs import replace
 
 REPORTS_FOLDER = "cluster-tests"  # in the data directory
@@ -165,14 +167,6 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
 
 
-class ServerRow(Struct, frozen=True):
-    name: str
-    role: str
-    zone: str
-    host: str
-    version: str
-
-
 class ClusterReport(Struct, kw_only=True):
     """The results of `cluster test`. It is updated as the test runs, so an interrupted test still has a report."""
 
@@ -184,7 +178,7 @@ class ClusterReport(Struct, kw_only=True):
     through_sql: bool = False
     may_use_virtual_ip: bool = False  # the SQL endpoint is not the address of any server
     servers: list[ServerRow] = field(default_factory=list)
-    proxy_fix: str = ""  # the HAProxy lines that check its TiDB servers over HTTP
+    proxy: SqlProxy = SqlProxy()
     workload: str = ""
     runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
     stop_reason: str = ""  # why scenarios were left out

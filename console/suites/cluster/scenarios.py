@@ -12,6 +12,7 @@ from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.fault import InjectionRequest
 from console.model.health.membership import list_components
+from console.model.results.scenario_text import OTHER_LOCATION_SUFFIX
 from console.model.servers.domains import Domain, DomainType
 from console.model.servers.locations import list_domains
 from console.model.vocabulary import FaultType
@@ -20,7 +21,6 @@ from console.workloads.tools.load_command import LoadCommand
 
 RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.
 RESTART_TIMEOUT_S = 600.0  # Per server.
-OTHER_LOCATION_SUFFIX = "-other"
 _FAULT_ESTIMATE_S = 75.0
 _RESTART_ESTIMATE_S = 20.0  # Per server.
 

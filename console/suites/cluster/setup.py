@@ -5,58 +5,25 @@ from __future__ import annotations
 import asyncio
 import shutil
 
-from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
 from console.faults.cross_platform.builtin_load import read_builtin_load
-from console.faults.lab import Lab
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
 from console.faults.pd.slow_store_eviction import describe_any_eviction
-from console.faults.scratch.sql_proxy import Backend, list_server_lines
 from console.model.clients.builtin_load import LoadRequest
-from console.model.component import SERVER_ROLES, Role, natural_sort_key
+from console.model.component import Role
 from console.model.consistency import CheckRequest
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError
-from console.model.servers.domains import DomainType
-from console.model.servers.locations import map_locations
 from console.tidb.sql_grants import require_grants
 from console.tidb.sql_probe import SqlProbe
 from console.util.structs import replace
 from console.workloads.app.command_line import uses_sql_endpoint
 
-from .results import ClusterReport, ServerRow
+from .results import ClusterReport
 
 UNLIMITED_TIMEOUT_S = 900.0  # Longer than any fault, so that the built-in workload never ends a hung request.
 CONNECTIONS_PER_SQL_SERVER = 4  # Enough for a load balancer to use every server.
 WARNINGS_TIMEOUT_S = 10.0
-
-
-async def list_servers(harness: RunHarness) -> list[ServerRow]:
-    """Return every server with its location and version."""
-    cluster = harness.session.cluster
-    servers = [each for each in cluster.instances.values() if each.role in SERVER_ROLES]
-    servers.sort(key=lambda each: (SERVER_ROLES.index(each.role), natural_sort_key(each.service)))
-    zones = map_locations(DomainType.ZONE, servers, cluster)
-    versions = await read_versions(harness.actor.lab)
-    return [
-        ServerRow(each.service, each.role.value, zones.get(each.service, ""), each.host, versions.get(each.service, ""))
-        for each in servers
-    ]
-
-
-async def build_proxy_fix(lab: Lab) -> str:
-    """Return the HAProxy lines that check this cluster's TiDB servers over HTTP, or nothing if PD lists none."""
-    try:
-        ports = await lab.wait_for("PD").retry(lab.pd_queries.map_sql_status_ports)
-    except PlatformError:  # The advice then refers to the manual.
-        return ""
-    addresses = sorted(ports, key=natural_sort_key)
-    backends = [Backend(f"tidb{number}", address, ports[address]) for number, address in enumerate(addresses)]
-    has_tls = lab.pd.tls.scheme == "https"
-    lines = list_server_lines(backends, has_http_check=True, has_tls=has_tls)
-    if has_tls:
-        lines.append("# If TiDB sets cluster-verify-cn, each server line also needs: crt CLIENT_CERT_AND_KEY.pem")
-    return "\n".join(lines) if backends else ""
 
 
 def find_running_workload(harness: RunHarness) -> str:

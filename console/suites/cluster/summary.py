@@ -2,45 +2,20 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from console.model.checks import CheckStatus
 from console.model.component import format_names
 from console.model.impact_periods import ImpactType
 from console.model.sql.error_codes import describe_error_codes
-from console.util.formatting import format_duration, pluralize
+from console.util.formatting import format_duration
 
-from .results import ClusterReport, CommandResult, ScenarioResult, ScenarioVerdict, ServerRow
+from .results import ClusterReport, CommandResult, ScenarioResult, ScenarioVerdict
 
-_PRODUCT_BY_ROLE = {
-    "pd": "PD",
-    "store": "TiKV",
-    "tidb": "TiDB",
-    "tiflash": "TiFlash",
-    "ticdc": "TiCDC",
-    "tiproxy": "TiProxy",
-}
 _WORD_BY_VERDICT = {
     ScenarioVerdict.PASS: "passed",
     ScenarioVerdict.FAIL: "failed",
     ScenarioVerdict.INCONCLUSIVE: "inconclusive",
     ScenarioVerdict.SKIP: "skipped",
 }
-
-
-def name_product(role: str) -> str:
-    """Return the product name for a role, such as `TiKV` for `store`."""
-    return _PRODUCT_BY_ROLE.get(role, role)
-
-
-def summarize_topology(servers: list[ServerRow]) -> str:
-    """Return text such as `3 PD 8.5.7, 6 TiKV 8.5.0, 2 TiDB 8.5.1; 3 zones`."""
-    counts = Counter((server.role, server.version) for server in servers)
-    parts = [", ".join(f"{count} {name_product(role)} {version}".strip() for (role, version), count in counts.items())]
-    for noun, names in (("zone", {each.zone for each in servers}), ("host", {each.host for each in servers})):
-        if names - {""}:
-            parts.append(pluralize(len(names - {""}), noun))
-    return "; ".join(parts)
 
 
 def summarize_counts(report: ClusterReport) -> str:

@@ -10,7 +10,7 @@ from console.model.application import Period
 from console.model.component import Role
 from console.model.fault import Injection, InjectionRequest
 from console.model.health.membership import has_votes, list_components
-from console.model.platform import PlatformError, load_traits
+from console.model.platform import PlatformError
 from console.model.results.checklist import ScenarioChart
 from console.model.servers.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.session.session_api import RefusedError
@@ -53,9 +53,7 @@ class ScenarioTrial(Trial):
             rto_s=report.rto_s,
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
-            has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
-            balancer_advice=load_traits(harness.actor.lab.platform).balancer_advice,
-            proxy_fix=report.proxy_fix,
+            proxy=report.proxy,
             is_simulated=harness.is_embedded,
             shell=report.shell,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,

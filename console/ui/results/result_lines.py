@@ -18,6 +18,7 @@ from console.ui.widgets.time_axis import end_column_at, fit_time_axis
 from console.ui.wrapped_table import (
     COLUMN_GAP,
     COMMAND_STYLE,
+    CONFIG_STYLE,
     draw_facts,
     draw_labeled,
     draw_prose,
@@ -129,7 +130,7 @@ def _draw_explanation(facts: Sequence[tuple[str, str]], summary: ResultSummary, 
 
 def _draw_advice(advice: Advice, columns: int) -> dict[str, list[Line]]:
     why = f"{join_words(advice.scenarios)}: {advice.why}" if advice.scenarios else advice.why
-    config = [line((text, "accent")) for text in advice.config.splitlines()]
+    config = [line((text, CONFIG_STYLE)) for text in advice.config.splitlines()]
     steps = []
     for number, step in enumerate(advice.rollout, 1):
         steps += wrap_after(line((f"{number}. ", "strong")), step, columns - len(f"{number}. "))

@@ -390,7 +390,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             can_arm = action == "arm" and self.overlay.can_arm
             if not can_arm:
                 return False
-        if action in _TEST_ACTIONS and (self.overlay or action not in _list_test_actions(self.checklist)):
+        is_test_usable = self.overlay is None and self.view.playback is None
+        if action in _TEST_ACTIONS and not (is_test_usable and action in _list_test_actions(self.checklist)):
             return False
         key = find_key(action)
         if key is not None and not self.console.is_key_enabled(key):

@@ -25,6 +25,7 @@ from console.model.application import (
     ProbeResult,
 )
 from console.model.observation import Observation
+from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.monitor.observe.clock import Clock
 from console.util.formatting import elide_middle
 
@@ -75,6 +76,7 @@ class _Tally:
     began: float
     passed: list[float] = field(default_factory=list)  # when each response arrived
     failed: list[float] = field(default_factory=list)  # send times
+    timed_out: list[float] = field(default_factory=list)  # the part of `failed` without a response
     spent_s: float = 0.0  # total latency of the passed probes
     last_failure: ProbeResult = field(default_factory=ProbeResult)
     is_paused: bool = False
@@ -179,6 +181,8 @@ class Prober:
         if result.error:
             self._tally.failed.append(sent)
             self._tally.last_failure = result
+            if result.error_kind is ProbeErrorKind.TIMEOUT:
+                self._tally.timed_out.append(sent)
         else:
             self._tally.passed.append(self._clock.now())
             self._tally.spent_s += self._clock.now() - sent
@@ -196,7 +200,10 @@ class Prober:
             phase = ApplicationPhase.RUNNING
         else:
             phase = ApplicationPhase.STARTING
-        hung_s = 0.0 if self._hung_requests is None else self._hung_requests.oldest_age_s
+        waited_s = now - min(self._pending, default=now)
+        hung_s = 0.0
+        if self._hung_requests is not None:  # A proxy can end a hang before the probe times out.
+            hung_s = max(self._hung_requests.oldest_age_s, waited_s if waited_s >= MIN_HUNG_S else 0.0)
 
         report = ApplicationReport(
             phase=phase,
@@ -204,7 +211,8 @@ class Prober:
             within_s=self._within_s,
             passed=tuple(round(now - t, AGE_DIGITS) for t in tally.passed),
             failed=tuple(round(now - t, AGE_DIGITS) for t in tally.failed),
-            waited_s=round(now - min(self._pending, default=now), AGE_DIGITS),
+            timed_out=tuple(round(now - t, AGE_DIGITS) for t in tally.timed_out),
+            waited_s=round(waited_s, AGE_DIGITS),
             spent_us=round(1e6 * tally.spent_s),
             error=elide_middle(tally.last_failure.error, REPORTED_ERROR_LENGTH),
             error_kind=tally.last_failure.error_kind,

@@ -61,8 +61,9 @@ from console.util.structs import replace
 
 from .campaign import campaign
 from .experiment_authoring import import_experiment, print_brief, write_draft
+from .experiment_compare import compare
 from .experiment_files import ask_for_approval, load_experiment, record_refusal
-from .experiment_runs import compare, runs
+from .experiment_runs import runs
 from .experiment_runtime import RuntimeArgs, build_runtime_fields, runtime_options, variable_options
 from .explore import explore
 from .rehearse import rehearse

@@ -97,7 +97,7 @@ def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
 
 
 def _is_valid_report(report: ApplicationReport) -> bool:
-    ages = (*report.passed, *report.failed, report.waited_s, report.hung_s)
+    ages = (*report.passed, *report.failed, *report.timed_out, report.waited_s, report.hung_s)
     return (
         MIN_REPORT_S <= report.seconds < math.inf
         and 0 < report.within_s < math.inf
@@ -124,8 +124,10 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
 
     # Failures before the app first became ready are not an outage.
     new_failures = []
+    new_timeouts = []
     if before.last_pass is not None:
         new_failures = [t - age for age in report.failed]
+        new_timeouts = [t - age for age in report.timed_out]
 
     new_panics = [Panic(t, text) for text in report.panics]
     return ApplicationState(
@@ -146,6 +148,7 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         is_paused=report.paused,
         hangs=_add_hang(before.hangs, Period(t - report.hung_s, t)),
         sql_rounds=before.sql_rounds,
+        timeouts=(*before.timeouts, *new_timeouts)[-MAX_PROBES:],
     )
 
 

@@ -14,6 +14,7 @@ from .errors import ErrorCode, SqlError
 from .server import SQL_PORT, SQL_STATUS_PORT, TidbServer
 
 CHECK_INTERVAL_S = 2.0  # `inter`, which is also the timeout of a check
+FAST_INTERVAL_S = 0.5  # `fastinter`, which only HTTP checks have
 RISE_CHECKS = 2
 FALL_CHECKS = 3
 CONNECT_RETRIES = 2  # on the same server, because there is no `option redispatch`
@@ -88,9 +89,11 @@ class LoadBalancer:
         self._kernel.call_later(duration_s, partial(self._finish_check, backend, has_passed=has_passed))
 
     def _finish_check(self, backend: _Backend, *, has_passed: bool) -> None:
-        self._kernel.call_later(CHECK_INTERVAL_S, partial(self._start_check, backend))
         backend.contrary_checks = 0 if has_passed == backend.is_up else backend.contrary_checks + 1
-        if backend.contrary_checks < (RISE_CHECKS if has_passed else FALL_CHECKS):
+        is_undecided = backend.contrary_checks < (RISE_CHECKS if has_passed else FALL_CHECKS)
+        is_fast = self._kernel.spec.has_http_health_check and backend.contrary_checks and is_undecided
+        self._kernel.call_later(FAST_INTERVAL_S if is_fast else CHECK_INTERVAL_S, partial(self._start_check, backend))
+        if is_undecided:
             return
         backend.is_up = has_passed
         backend.contrary_checks = 0

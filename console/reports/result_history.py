@@ -1,0 +1,215 @@
+"""Follows each scenario through several cluster tests or app tests, such as before and after a fix."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from msgspec import Struct
+
+from console.model.checks import CheckStatus
+from console.model.results.checklist import Checklist, ChecklistRow, Facts
+from console.model.results.scenario_text import SCENARIO_TEXTS
+from console.model.session.tasks import Task
+from console.util.formatting import pluralize
+
+ARROW = " → "
+_WORST_FIRST = (CheckStatus.FAIL, CheckStatus.UNKNOWN, CheckStatus.PASS, None)
+
+
+class Attempt(NamedTuple):
+    """One scenario in one test."""
+
+    number: int  # Of the test in its history, from 1.
+    result: Checklist
+    row: ChecklistRow
+
+    @property
+    def is_gap(self) -> bool:
+        """Whether the setup could not test the scenario, which does not keep a test from passing."""
+        summary = self.result.summary
+        return self.row.status is CheckStatus.UNKNOWN and summary is not None and summary.status is CheckStatus.PASS
+
+
+class ScenarioHistory(Struct, frozen=True):
+    name: str
+    attempts: tuple[Attempt, ...]  # Those with a verdict. If there is none, the last one that was skipped.
+
+    @property
+    def first(self) -> ChecklistRow:
+        return self.attempts[0].row
+
+    @property
+    def last(self) -> ChecklistRow:
+        return self.attempts[-1].row
+
+    @property
+    def has_turned_to_pass(self) -> bool:
+        return self.last.status is CheckStatus.PASS and any(e.row.status is CheckStatus.FAIL for e in self.attempts)
+
+    def join(self, read: Callable[[ChecklistRow], str]) -> str:
+        """Return one cell of each attempt, as in `FAIL → PASS`. Empty if no attempt has it."""
+        cells = [read(each.row) for each in self.attempts]
+        return ARROW.join(cell or "-" for cell in cells) if any(cells) else ""
+
+    def list_cells(self) -> tuple[str, str, str]:
+        """Return the deciding figures, the error counts and the client impact."""
+        errors = self.join(lambda row: dict(row.columns).get("errors", ""))
+        return self.join(lambda row: row.figure), errors, self.join(lambda row: row.clients)
+
+
+class Change(NamedTuple):
+    """A difference between the setup of a test and that of the previous one."""
+
+    number: int
+    label: str
+    before: str
+    after: str
+
+
+class ResultHistory(Struct, frozen=True):
+    """Finished tests of one cluster or app, in the order in which they count. A scenario's last verdict stands."""
+
+    results: tuple[Checklist, ...]
+
+    @property
+    def last(self) -> Checklist:
+        return self.results[-1]
+
+    @property
+    def task(self) -> Task:
+        assert self.last.task is not None
+        return self.last.task
+
+    @property
+    def heading(self) -> str:
+        return f"{self.task.heading}: {self.last.subject}" if self.last.subject else self.task.heading
+
+    @property
+    def scenarios(self) -> list[ScenarioHistory]:
+        """The planned scenarios: failures first, then those that turned to PASS, and skipped ones last."""
+        by_name: dict[str, list[Attempt]] = {}
+        for number, result in enumerate(self.results, 1):
+            for row in result.rows:
+                by_name.setdefault(row.name, []).append(Attempt(number, result, row))
+        scenarios = [
+            ScenarioHistory(name, tuple([each for each in attempts if each.row.status] or attempts[-1:]))
+            for name, attempts in by_name.items()
+        ]
+        return sorted(scenarios, key=lambda each: (_WORST_FIRST.index(each.last.status), not each.has_turned_to_pass))
+
+    @property
+    def unselected(self) -> list[str]:
+        """The scenarios of a full test that no test planned."""
+        planned = {row.name for result in self.results for row in result.rows}
+        return [name for name in SCENARIO_TEXTS[self.task] if name not in planned]
+
+    @property
+    def status(self) -> CheckStatus:
+        """The worst of the last test's verdict and every scenario's last verdict."""
+        assert self.last.summary is not None
+        statuses = [self.last.summary.status or CheckStatus.UNKNOWN]
+        for scenario in self.scenarios:
+            if not scenario.attempts[-1].is_gap:
+                statuses.append(scenario.last.status or CheckStatus.PASS)
+            if scenario.last.is_unreached:
+                statuses.append(CheckStatus.UNKNOWN)
+        return find_worst(statuses)
+
+    @property
+    def verdict(self) -> str:
+        assert self.last.summary is not None
+        if len(self.results) == 1:
+            return self.last.summary.verdict
+        return describe_verdict([self])
+
+    @property
+    def changes(self) -> list[Change]:
+        changes = []
+        for number, results in enumerate(pairwise(self.results), 2):
+            before, after = (dict(list_setup(each)) for each in results)
+            labels = [label for label in after if label and before.get(label, after[label]) != after[label]]
+            changes += [Change(number, label, before[label], after[label]) for label in labels]
+        return changes
+
+    @property
+    def is_worse(self) -> bool | None:
+        """Whether a scenario turned from PASS to FAIL. None if none was repeated, or a repeat lacks a clear verdict."""
+        pairs = {(each.first.status, each.last.status) for each in self.scenarios if len(each.attempts) > 1}
+        if (CheckStatus.PASS, CheckStatus.FAIL) in pairs:
+            return True
+        return False if pairs and not any(CheckStatus.UNKNOWN in pair for pair in pairs) else None
+
+
+def find_worst(statuses: Iterable[CheckStatus]) -> CheckStatus:
+    return min(statuses, key=_WORST_FIRST.index)
+
+
+def describe_verdict(histories: Sequence[ResultHistory]) -> str:
+    """Return a headline such as `PASS: 3 of 3 scenarios passed, 1 of them after failing at first`."""
+    status = find_worst(each.status for each in histories)
+    scenarios = [scenario for each in histories for scenario in each.scenarios if scenario.last.status]
+    statuses = [each.last.status for each in scenarios]
+    parts = [f"{statuses.count(CheckStatus.PASS)} of {pluralize(len(scenarios), 'scenario')} passed"]
+    counts = {
+        "of them after failing at first": sum(each.has_turned_to_pass for each in scenarios),
+        "failed": statuses.count(CheckStatus.FAIL),
+        "inconclusive": statuses.count(CheckStatus.UNKNOWN),
+    }
+    parts += [f"{count} {text}" for text, count in counts.items() if count]
+    has_gaps = status is CheckStatus.PASS and CheckStatus.UNKNOWN in statuses
+    return f"{'PASS WITH GAPS' if has_gaps else status.label}: {', '.join(parts)}"
+
+
+def list_setup(result: Checklist) -> Facts:
+    """Return what a test ran on, and what it required. Results of older versions record only the limit."""
+    limit = f"{result.figure_title} of at most {result.limit_s:g}s" if result.limit_s else ""
+    facts = (
+        ("Objective", result.objective or limit),
+        *result.setup,
+        ("Assumes", dict(result.notes).get("Assumes", "")),
+    )
+    return tuple((label, text) for label, text in facts if text)
+
+
+def group_results(results: Sequence[Checklist], *, is_pair: bool = False) -> list[ResultHistory]:
+    """Group tests by what they tested. A simulated test never supersedes a real one.
+
+    Args:
+        is_pair: The user named one test as before and one as after, so a renamed app is still the same.
+    """
+    groups: dict[object, list[Checklist]] = {}
+    for result in results:
+        is_app = result.task is Task.APP_TEST and not is_pair
+        key = (result.task, result.mode, is_app and (result.subject, dict(result.setup).get("Requests")))
+        groups.setdefault(key, []).append(result)
+    return [ResultHistory(tuple(group)) for group in groups.values()]
+
+
+def to_data(history: ResultHistory) -> dict[str, Any]:
+    """Return one element of `tests` in the output of `experiment compare --json`."""
+    scenarios = []
+    for scenario in history.scenarios:
+        attempts = [
+            {
+                "id": result.id,
+                "result": row.verdict,
+                "seconds": row.figure_s,
+                "is_lower_bound": row.figure.startswith(">"),
+                "clients": row.client_impact,
+                "errors": dict(row.columns).get("errors"),
+            }
+            for _, result, row in scenario.attempts
+        ]
+        scenarios.append({"name": scenario.name, "attempts": attempts})
+    return {
+        "test": history.task.value,
+        "subject": history.last.subject,
+        "mode": history.last.mode,
+        "ids": [each.id for each in history.results],
+        "verdict": history.verdict,
+        "scenarios": scenarios,
+        "changes": [each._asdict() for each in history.changes],
+        "not_selected": history.unselected,
+    }
