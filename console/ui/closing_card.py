@@ -32,6 +32,9 @@ from .formatting import format_seconds
 
 MAX_OUTCOMES = 40  # Only the most recent outcomes are shown.
 MAX_TEXT_LENGTH = 300
+_STALL_NOTE = (
+    "a stall is measured on client throughput; the data check's own requests fail until its last region is back"
+)
 _PLAIN_NAME_PATTERN = re.compile(r"(tikv|pd|tidb|tiflash|ticdc|tiproxy|store|ycsb|load)-?\d{0,4}")
 
 
@@ -63,6 +66,10 @@ class ClosingCard:
         stores = pluralize(len(list_components(view.cluster, Role.STORE)), "store")
         return f"Chaos Console: {pluralize(self._fault_count, 'fault')} on {origin} {product} cluster of {stores}"
 
+    @property
+    def _has_stall(self) -> bool:
+        return any(record.impact.stalled_s for record in self._faults.values())
+
     def build_result(self) -> Checklist:
         view = self._view
         rows = [self._build_fault_row(number, record) for number, record in self._faults.items()]
@@ -82,6 +89,7 @@ class ClosingCard:
             figure_title="detection",
             highlights=self._list_highlights(),
             facts=tuple((label.capitalize(), text) for label, text in self._list_facts()),
+            notes=(("Times", _STALL_NOTE),) if self._list_checks() and self._has_stall else (),
             chart=self._build_chart(),
         )
 

@@ -62,6 +62,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     disruptions: list[Period]  # Includes the stalls.
     failures: list[Period]  # The disruptions that no slowdown explains: errors, and seconds without any completion.
     unmeasured: list[Period]
+    silences: list[Period]  # The unmeasured periods, each extended to the client's nearest completed requests.
     lost: list[Period]  # The unmeasured periods that no restart of the tool explains.
     possible_disruptions: list[Period]  # The unmeasured periods, and the errors that may form a series with them.
     errors: int
@@ -71,7 +72,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     @property
     def outage(self) -> Bounds:
         """The longest stall."""
-        return _find_longest(self.stalls, self.unmeasured, MIN_MISSED_S, excluded=self.served)
+        return _find_longest(self.stalls, self.silences, MIN_MISSED_S, excluded=self.served)
 
     @property
     def interruption(self) -> Bounds:
@@ -146,6 +147,7 @@ def measure_service(
         disruptions=clip_periods(disruptions, window),
         failures=clip_periods([*gaps, *error_spans], window),
         unmeasured=unmeasured,
+        silences=clip_periods((_extend_to_completions(gap, samples) for gap in unmeasured), window),
         lost=[gap for gap in unmeasured if not any(measure_overlap(gap, restart) for restart in restarts)],
         possible_disruptions=clip_periods(possible_disruptions, window),
         errors=error_count,
@@ -209,6 +211,20 @@ def list_unmeasured(samples: Sequence[TrafficSample], window: Period) -> list[Pe
         covered_until = sample.t
     gaps.append(Period(covered_until, math.inf))
     return clip_periods(gaps, window)
+
+
+def _extend_to_completions(gap: Period, samples: Sequence[TrafficSample]) -> Period:
+    """Return the longest time without a completed request that can contain an unmeasured period.
+
+    A restarted tool has a new series of reports, in which a few empty ones are too short to count as a stall. A report
+    does not say when its requests completed, so they are assumed to have taken as little time as in the busiest one.
+    """
+    peak_ops = max((each.ops for each in samples), default=0.0)
+    before = next((each for each in reversed(samples) if each.t <= gap.began and each.ops), None)
+    after = next((each for each in _select_after(samples, gap.ended) if each.ops), None)
+    began = gap.began if before is None else before.t - before.seconds * (1 - before.ops / peak_ops)
+    ended = math.inf if after is None else after.t - after.seconds * after.ops / peak_ops
+    return Period(min(gap.began, began), max(gap.ended, ended))
 
 
 def find_longest_s(spans: Iterable[Period]) -> float:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from statistics import median
 
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.cluster import TrafficSample
@@ -21,10 +20,9 @@ MIN_OVERLOADED_SHARE = 0.25  # of a scenario. A fault often relieves the host fo
 _RATE_OPTIONS = "sysbench --rate, or `rate` under [load]"
 
 
-def check_baseline(samples: Sequence[TrafficSample], *, is_overloaded: bool) -> RunConditions:
-    """Return what prevents judging a slowdown against the latest samples, and which rate would allow it."""
+def check_baseline(samples: Sequence[TrafficSample], ops: float, *, is_overloaded: bool) -> RunConditions:
+    """Return what prevents judging a slowdown against the baseline `ops`, and which rate would allow it."""
     rates = [sample.ops for sample in samples if sample.t > samples[-1].t - BASELINE_S]
-    ops = median(rates)
     deviation = measure_deviation(rates)
     if ops < MIN_STEADY_OPS:
         problem = f"the baseline of {ops:.1f} ops/s is too sparse"

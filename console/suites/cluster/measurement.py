@@ -77,6 +77,20 @@ def measure_fault(
     )
 
 
+def revise_stall(measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period) -> ScenarioMeasurement:
+    """Measure the stall again after the rejoin, because later samples can move its end. A replay shows that duration.
+
+    A longer stall replaces the whole measurement. A shorter one leaves the recovery time alone, so no verdict improves.
+    """
+    samples = list_client_samples(impact)
+    if not samples or samples[0].t > fault.began:  # They were discarded during a long rejoin.
+        return measurement
+    revised = measure_fault(impact, fault, measurement.baseline_ops, measurement.capacity)
+    if revised.outage.at_least_s > measurement.outage.at_least_s + MIN_MISSED_S and measurement.recovery_s is not None:
+        return revised
+    return replace(measurement, outage=revised.outage, slow_tail_s=revised.slow_tail_s)
+
+
 def add_rejoin(
     measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period, *, is_finished: bool = True
 ) -> ScenarioMeasurement:

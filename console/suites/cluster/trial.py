@@ -30,7 +30,7 @@ from . import data_check
 from .conditions import HostWatch, check_baseline, suggest_lower_rate
 from .evidence import ScenarioEvidence
 from .hung_requests import HangWatch
-from .measurement import add_rejoin, add_restart, measure_fault
+from .measurement import add_rejoin, add_restart, measure_fault, revise_stall
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
@@ -107,7 +107,7 @@ class ScenarioTrial(Trial):
         overload = self._host.describe_overload()
         impact = self._watch.measure_impact()
         samples = select_baseline(list_client_samples(impact), Period(-math.inf, math.inf), impact.load_changes)
-        conditions = check_baseline(samples, is_overloaded=bool(overload))
+        conditions = check_baseline(samples, self._baseline_ops or 0.0, is_overloaded=bool(overload))
         self.evidence.conditions = replace(conditions, overload=overload)
         doubt = self.evidence.conditions.describe_doubt()
         if doubt and not self._has_warned:
@@ -303,6 +303,8 @@ class ScenarioTrial(Trial):
             self._measure_fault()
         if evidence.measurement is not None and self._measured is not None:
             impact = self._watch.measure_impact()
+            if not self._is_restart:
+                evidence.measurement = revise_stall(evidence.measurement, impact, self._measured)
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
             self.chart = self._capture_chart(self._measured, evidence.measurement.recovery_s)
