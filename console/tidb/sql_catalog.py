@@ -1,4 +1,4 @@
-"""Queries TiDB's system tables for the app's statements per server, its tables and its SQL driver."""
+"""Queries TiDB's system tables for the app's statements per server, and its tables."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from console.tidb.sql_activity import SqlDriver, SqlTable, StatementGroup
+from console.tidb.sql_activity import SqlTable, StatementGroup
 
 from .sql_pool import SqlSession
 from .sql_probe import OWN_ALIAS
@@ -28,14 +28,6 @@ _TABLE = """SELECT table_schema, table_name, tidb_table_id FROM information_sche
 WHERE LOWER(table_schema) = %s AND LOWER(table_name) = %s AND table_type = 'BASE TABLE' LIMIT 1"""
 _PARTITIONS = """SELECT tidb_partition_id FROM information_schema.partitions
 WHERE table_schema = %s AND table_name = %s AND tidb_partition_id IS NOT NULL LIMIT %s"""
-_CLIENT_NAMES = """SELECT DISTINCT attr_value FROM performance_schema.session_connect_attrs
-WHERE attr_name = '_client_name' LIMIT 20"""
-_DRIVER_BY_CLIENT_NAME = {
-    "Go-MySQL-Driver": SqlDriver.GO,
-    "MySQL Connector/J": SqlDriver.CONNECTOR_J,
-    "pymysql": SqlDriver.PYMYSQL,
-}
-_OWN_CLIENT_NAME = "aiomysql"
 
 
 async def count_statements(session: SqlSession) -> Counter[StatementGroup]:
@@ -77,9 +69,3 @@ async def find_tables(session: SqlSession, names: Iterable[str]) -> list[SqlTabl
 
 def _quote(identifier: str) -> str:
     return "`" + identifier.replace("`", "``") + "`"
-
-
-async def list_drivers(session: SqlSession) -> set[SqlDriver]:
-    """Return the drivers connected to this server, based on their `_client_name` attribute."""
-    names = {str(row[0]) for row in await session.execute(_CLIENT_NAMES)} - {_OWN_CLIENT_NAME}
-    return {_DRIVER_BY_CLIENT_NAME.get(name, SqlDriver.UNKNOWN) for name in names}

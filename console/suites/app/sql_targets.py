@@ -12,7 +12,7 @@ from console.model.application import Period
 from console.model.platform import PlatformError
 from console.monitor.impact.probe_errors import count_probes
 from console.suites.server_requests import measure_request_rates
-from console.tidb import sql_catalog
+from console.tidb import sql_catalog, sql_drivers
 from console.tidb.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
 from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
@@ -97,11 +97,12 @@ class SqlTargets:
 
     async def _identify_driver(self) -> SqlDriver:
         """Return the SQL driver if all clients use the same one. This is used only to make advice more specific."""
+        schemas = {table.name.partition(".")[0] for table in self.tables}
         drivers = set[SqlDriver]()
         for server in await self._probe.list_servers():
             with contextlib.suppress(PlatformError):
                 async with self._probe.inspect(server) as connection:
-                    drivers |= await sql_catalog.list_drivers(connection)
+                    drivers |= await sql_drivers.list_drivers(connection, schemas, self._harness.clock.sleep)
         return drivers.pop() if len(drivers) == 1 else SqlDriver.UNKNOWN
 
     async def find_server(self) -> str:

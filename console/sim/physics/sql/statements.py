@@ -66,7 +66,8 @@ async def _set_lock_wait_timeout(statement: Statement) -> None:
     statement.session.lock_wait_timeout_s = float(statement.match[1])
 
 
-@_answers(r"SET SESSION |CREATE DATABASE |SELECT tidb_partition_id |SELECT DISTINCT attr_value ")
+@_answers(r"SET SESSION |CREATE DATABASE |SELECT tidb_partition_id ")
+@_answers(r"SELECT DISTINCT .*session_connect_attrs|SELECT LOWER\(schema_name\) ")
 @_answers(r"SELECT /\*.*information_schema\.(?:cluster_processlist|ddl_jobs)")
 async def _return_no_rows(_statement: Statement) -> None:
     pass
