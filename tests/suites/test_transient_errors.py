@@ -94,7 +94,7 @@ def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
         fail(SqlSession, "execute", TimeoutError(), match="SHOW GRANTS")
         test = await plan_store_kill(session)
         assert not test.problem
-        assert "check port" in test.report.proxy_fix
+        assert "check port" in test.report.proxy.server_lines
         fail(KeySpace, "claim", TIMEOUT)
         await test.start(Mock(), confirmed_by="test")
         fail(KeySpace, "create", TIMEOUT)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from console.faults.scratch.record import ScratchRecord
 from console.model.servers.election_settings import PdSettings, RaftSettings
+from console.model.servers.pd_endpoint import PdEndpoint
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.suites.evidence import Evidence
 from console.suites.proxy_advice import SqlProxy
@@ -25,6 +26,7 @@ class ScenarioEvidence(Evidence):
     client_timeout_s: float | None = None  # The read timeout that the user's applications are assumed to have.
     has_tidb: bool = False
     proxy: SqlProxy = field(default_factory=SqlProxy)
+    pd_endpoint: PdEndpoint = field(default_factory=PdEndpoint)
     is_simulated: bool = False
     scratch: ScratchRecord | None = None
     shell: ShellOptions = field(default_factory=ShellOptions)

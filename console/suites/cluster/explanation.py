@@ -8,6 +8,7 @@ from console.model.vocabulary import FaultType
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait
 from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.suites.proxy_advice import CLOSE_SESSIONS
+from console.tikv.pd_curl import format_pd_curl
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.structs import replace
 
@@ -29,7 +30,8 @@ def diagnose_delay(evidence: ScenarioEvidence) -> Advice | None:
     if evidence.sql_targets and evidence.is_storage_available:
         return _recommend_proxy_setting(evidence)
     if evidence.scenario.kind is FaultType.DISK_HANG and raft is not None:
-        return Advice(fix="Check that PD runs evict-slow-store-scheduler (`pd-ctl scheduler show`).")
+        request = format_pd_curl(evidence.pd_endpoint, "GET", "/schedulers")
+        return Advice(fix="Check that PD lists evict-slow-store-scheduler.", commands=(request,))
     return None
 
 

@@ -54,6 +54,7 @@ class ScenarioTrial(Trial):
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
             proxy=report.proxy,
+            pd_endpoint=self.session.cluster.pd_endpoint,
             is_simulated=harness.is_embedded,
             shell=report.shell,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,

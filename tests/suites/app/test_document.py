@@ -6,8 +6,8 @@ from console.model.application import ProbeErrorKind
 from console.model.impact_periods import Source
 from console.model.results.checklist import ScenarioChart
 from console.monitor.impact.impact_text import label_period
-from console.suites.app.document import build_row
 from console.suites.app.result import FaultTrial, Survival
+from console.suites.app.rows import build_row
 
 
 @pytest.mark.parametrize(

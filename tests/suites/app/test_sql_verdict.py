@@ -61,7 +61,7 @@ def evaluate(
     waits = 0
     for t in range(1, 121):
         waits += lock_waits.count(t)
-        hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)  # reported once it is 10s old
+        hung_s = next((t - hang.start for hang in hangs if t in hang[5:]), 0)  # reported once it is 5s old
         report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else PASS_AGES}
         sql = {
             "seconds": 0.1,
@@ -170,6 +170,11 @@ def test_hung_request_fails_although_later_probes_pass() -> None:
     assert trial.application_back_s == 60  # since the injection at 20s
 
 
+def test_hang_within_the_limit_is_the_lag() -> None:
+    trial = evaluate(hangs=(range(21, 30),))
+    assert (trial.verdict, trial.lag_s, trial.describe_impact()) == (Survival.SURVIVED, 8, "a request hung 8s")
+
+
 def test_hung_server_that_no_probe_reached_is_not_a_pass() -> None:
     trial = evaluate()
     assert trial.verdict == Survival.NOT_JUDGED
@@ -197,7 +202,7 @@ def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **field
         (build_trial("tidb-partition", Survival.LATE, SqlDriver.CONNECTOR_J, hung_s=30), {"socketTimeout"}),
         (
             build_trial("tidb-pause", Survival.AFTER_REVERT, SqlDriver.UNKNOWN, error_kind=ProbeErrorKind.TIMEOUT),
-            {"readTimeout", "socketTimeout", "read_timeout"},
+            {"#driver-timeouts"},
         ),
         (build_trial("tidb-kill", Survival.NEVER, SqlDriver.PYMYSQL, error="HTTP 500"), {"pool_pre_ping"}),
         (build_trial("tidb-pause", Survival.AFTER_REVERT, SqlDriver.GO, error="HTTP 500"), set()),
@@ -207,7 +212,7 @@ def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **field
     ids=[
         "hang: Go timeout",
         "hang: JDBC timeout",
-        "unknown driver: all timeouts",
+        "unknown driver: the table",
         "errors after a disconnect: validation",
         "neither a hang nor a disconnect",
         "not a TiDB fault",
@@ -216,7 +221,7 @@ def build_trial(fault: str, verdict: Survival, driver: SqlDriver | None, **field
 )
 def test_advice_names_a_pool_setting_only_with_evidence(trial: FaultTrial, named: set[str]) -> None:
     advice = " ".join(list_advice([trial]))
-    pool_settings = ("readTimeout", "socketTimeout", "read_timeout", "pool_pre_ping")
+    pool_settings = ("readTimeout", "socketTimeout", "read_timeout", "pool_pre_ping", "#driver-timeouts")
     assert {setting for setting in pool_settings if setting in advice} == named
 
 

@@ -24,8 +24,9 @@ from console.model.view import View
 from console.session.clients.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
-from console.suites.app.document import add_result, build_row
+from console.suites.app.document import add_result
 from console.suites.app.report import ApplicationResult
+from console.suites.app.rows import build_row
 from console.suites.checklist import create_checklist
 from console.suites.shell_options import ShellOptions
 from console.util.structs import replace

@@ -24,6 +24,7 @@ from console.suites.cluster.junit import build_cluster_suite
 from console.suites.cluster.measurement import add_restart
 from console.suites.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
 from console.suites.cluster.rows import build_row
+from console.suites.proxy_advice import SqlProxy
 from console.util.structs import replace
 from tests.monitor.impact.clusters import FAULT_AT
 from tests.suites.cluster.builders import INTACT, judge, measure
@@ -289,8 +290,7 @@ def test_advice_for_stuck_clients_fits_the_load_balancer(platform, has_tiproxy, 
         measure([50] * 60),
         sql_targets=("tidb0",),
         is_storage_available=True,
-        has_tiproxy=has_tiproxy,
-        balancer_advice=load_traits(platform).balancer_advice,
+        proxy=SqlProxy(has_tiproxy=has_tiproxy, balancer_advice=load_traits(platform).balancer_advice),
     )
     assert balancer in judgment.next_step
 

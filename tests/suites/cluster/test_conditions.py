@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from statistics import median
 from unittest.mock import Mock
 
 import pytest
@@ -27,7 +28,7 @@ OVERLOADED = RunConditions(overload="the host is overloaded")
     ],
 )
 def test_baseline_is_checked(rates: list[int], problem: str, remedy: str) -> None:
-    conditions = check_baseline(build_cluster(rates).workload.intervals, is_overloaded=False)
+    conditions = check_baseline(build_cluster(rates).workload.intervals, median(rates), is_overloaded=False)
     assert bool(conditions.baseline_problem) == bool(problem)
     assert problem in conditions.baseline_problem
     assert remedy in conditions.remedy

@@ -27,14 +27,17 @@ _LIST_HINT = "see `chaos-console experiment runs`"
 
 
 @click.command()
-@click.argument("sides", metavar="RUN...", nargs=-1, required=True)
+@click.argument("first", metavar="RUN")
+@click.argument("others", metavar="[RUN]...", nargs=-1)
 @click.option("--all", "with_details", is_flag=True, help="Print all metrics, including unchanged ones.")
 @click.option(
     "--fail-if-worse", is_flag=True, help="Exit 1 if the last RUN is worse than the first, 6 if inconclusive."
 )
 @click.option("--html", type=UserPath(dir_okay=False, path_type=Path), help="Write one HTML report of the tests.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def compare(sides: tuple[str, ...], with_details: bool, fail_if_worse: bool, html: Path | None, as_json: bool) -> int:
+def compare(
+    first: str, others: tuple[str, ...], with_details: bool, fail_if_worse: bool, html: Path | None, as_json: bool
+) -> int:
     """Compare tests or experiment runs, such as before and after a fix or an upgrade.
 
     For cluster tests and app tests, give any number of IDs, oldest first. Each scenario is shown before and after, for
@@ -48,14 +51,16 @@ def compare(sides: tuple[str, ...], with_details: bool, fail_if_worse: bool, htm
       chaos-console experiment compare TEST_BEFORE TEST_AFTER --html report.html
       chaos-console experiment compare RUN_BEFORE RUN_AFTER --fail-if-worse
     """
+    sides = (first, *others)
     names = list(dict.fromkeys(name for side in sides for name in side.split(",")))
     if tests := _find_tests(names) or _find_tests_of_runs(names):
         histories = group_results(tests, is_pair=len(sides) == len(names) == 2)
         is_worse = _compare_tests(histories, html, as_json=as_json)
-    elif html is not None or len(sides) != 2:
-        raise CommandError(f"no cluster test or app test {clean_line(names[0], 80)}; {_LIST_HINT}", ExitCode.USAGE)
+    elif html is not None or len(others) != 1:
+        problem = f"{clean_line(names[0], 80)} is no cluster test or app test, so give two runs and no --html"
+        raise CommandError(f"{problem}; {_LIST_HINT}", ExitCode.USAGE)
     else:
-        is_worse = _compare_runs(*sides, with_details=with_details, as_json=as_json)
+        is_worse = _compare_runs(first, others[0], with_details=with_details, as_json=as_json)
     if not fail_if_worse or is_worse is False:
         return ExitCode.OK
     return ExitCode.CHECK_FAILED if is_worse else ExitCode.NOT_RUN

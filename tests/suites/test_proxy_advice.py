@@ -17,8 +17,8 @@ import pytest
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
 from console.platforms.processes.scratch.scratch_programs import SYSTEM_PATH
-from console.suites.cluster.explanation import advise_http_check
-from console.suites.cluster.setup import build_proxy_fix
+from console.suites.proxy_advice import SqlProxy, build_server_lines
+from console.suites.shell_options import ShellOptions
 from tests.support.pki import create_certificates
 from tests.support.ports import reserve_port
 
@@ -85,7 +85,7 @@ async def test_only_a_hung_server_leaves_the_pool(tmp_path: Path, scheme: str) -
                 await asyncio.start_server(answer, "127.0.0.1", ssl=context, port=0)
             )
             status_ports[f"127.0.0.1:{sql_port}"] = server.sockets[0].getsockname()[1]
-        advice = advise_http_check("", await build_proxy_fix(build_lab(status_ports, scheme)))
+        advice = SqlProxy(server_lines=await build_server_lines(build_lab(status_ports, scheme))).advise_http_check("")
         (tmp_path / "haproxy.cfg").write_text(f"{CONFIG.format(port=port)}{advice.config}\n")
         command = (HAPROXY, "-db", "-f", "haproxy.cfg")
         proxy = await asyncio.create_subprocess_exec(*command, cwd=tmp_path, stderr=subprocess.DEVNULL)
@@ -99,5 +99,26 @@ async def test_only_a_hung_server_leaves_the_pool(tmp_path: Path, scheme: str) -
 
 @pytest.mark.parametrize("status_ports", [{}, PlatformError("no response")])
 async def test_no_lines_are_guessed_if_pd_lists_no_servers(status_ports: object) -> None:
-    advice = advise_http_check("Fix it.", await build_proxy_fix(build_lab(status_ports)))
+    advice = SqlProxy(server_lines=await build_server_lines(build_lab(status_ports))).advise_http_check("Fix it.")
     assert (advice.config, "#hung-connections" in advice.fix) == ("", True)
+
+
+@pytest.mark.parametrize(
+    ("proxy", "commands"),
+    [
+        pytest.param(SqlProxy(), ["app test --live -- ./app"], id="the user's proxy"),
+        pytest.param(
+            SqlProxy(has_http_check=False),
+            ["app test --live --set proxy.health-check=http -- ./app"],
+            id="the test's own lab",
+        ),
+        pytest.param(
+            SqlProxy(has_http_check=False, up_command="chaos-console up --scratch"),
+            ["up --scratch --set proxy.health-check=http", "app test --live -- ./app"],
+            id="a kept lab keeps its tables",
+        ),
+    ],
+)
+def test_rerun_applies_the_fix(proxy: SqlProxy, commands: list[str]) -> None:
+    shell = ShellOptions(cluster=("--live",), app=("--", "./app"))
+    assert list(proxy.list_commands(shell, "app test")) == [f"chaos-console {each}" for each in commands]

@@ -1,0 +1,127 @@
+"""Test the comparison of saved tests, and the document that it writes."""
+
+from __future__ import annotations
+
+import json
+import re
+from html import unescape
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import run
+from console.model.checks import CheckStatus
+from console.model.result_summary import Advice, ResultSummary
+from console.model.results.checklist import Checklist, ChecklistRow
+from console.model.results.scenario_text import SCENARIO_TEXTS
+from console.model.session.tasks import Task
+from console.reports.result_history import group_results
+from console.reports.result_page import build_test_page
+from console.settings import get_state_dir
+from console.storage.checklists import FOLDER, save_checklist
+from console.suites.app.faults import APPLICATION_FAULTS
+from console.suites.cluster.scenarios import SCENARIOS
+from console.util.structs import replace
+
+STATUS_BY_VERDICT = {"FAIL": CheckStatus.FAIL, "INCONCLUSIVE": CheckStatus.UNKNOWN, "PASS": CheckStatus.PASS}
+
+
+def build_result(pause: str = "", kill: str = "", **fields) -> Checklist:
+    """Return an app test with these verdicts for `tidb-pause` and `store-kill`."""
+    rows = []
+    for name, verdict in (("tidb-pause", pause), ("store-kill", kill)):
+        status = STATUS_BY_VERDICT.get(verdict)
+        summary = ResultSummary(status=status, verdict=f"{verdict}: The reason.")
+        row = ChecklistRow(name=name, verdict=verdict, status=status, summary=summary, is_unreached=verdict == "SKIP")
+        rows += [row] if verdict else []
+    worst = next((each for each in STATUS_BY_VERDICT if each in (pause, kill)), "INCONCLUSIVE")
+    summary = ResultSummary(status=STATUS_BY_VERDICT[worst], verdict=f"{worst}: the headline")
+    defaults = {"id": "a", "task": Task.APP_TEST, "project": "lab", "mode": "LIVE", "began_wall": 0, "subject": "shop"}
+    return Checklist(rows=tuple(rows), summary=summary, **defaults | fields)
+
+
+def read_text(*results: Checklist) -> str:
+    body = build_test_page(group_results(results)).partition("<body>")[2]
+    return " ".join(unescape(re.sub(r"<[^>]+>", " ", body)).split())
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "label", "is_worse"),
+    [
+        pytest.param([("FAIL", "PASS"), ("PASS", "PASS")], "PASS", False, id="fixed"),
+        pytest.param([("FAIL", "PASS"), ("PASS", "FAIL")], "FAIL", True, id="the fix breaks another"),
+        pytest.param([("FAIL", "FAIL"), ("PASS", "")], "FAIL", False, id="a failure is not rerun"),
+        pytest.param([("FAIL", ""), ("", "PASS")], "FAIL", None, id="nothing in common"),
+        pytest.param([("FAIL", ""), ("SKIP", "PASS")], "FAIL", None, id="a skip does not erase a failure"),
+        pytest.param([("FAIL", ""), ("INCONCLUSIVE", "")], "INCONCLUSIVE", None, id="inconclusive rerun"),
+        pytest.param([("SKIP", "FAIL"), ("", "PASS")], "INCONCLUSIVE", False, id="never reached"),
+    ],
+)
+def test_last_verdict_of_each_scenario_stands(verdicts, label: str, is_worse: bool | None) -> None:
+    (history,) = group_results([build_result(*each) for each in verdicts])
+    assert (history.verdict.partition(":")[0], history.is_worse) == (label, is_worse)
+
+
+@pytest.mark.parametrize("other", [{"mode": "SIMULATED"}, {"subject": "billing"}, {"task": Task.CLUSTER_TEST}])
+def test_pass_of_something_else_does_not_fix_a_failure(other: dict) -> None:
+    text = read_text(build_result("FAIL"), build_result("PASS", **other))
+    assert "FAIL: 1 of 2 scenarios passed, 1 failed" in text
+    assert "FAIL → PASS" not in text
+
+
+def test_document_says_what_changed_and_what_is_unknown() -> None:
+    before = build_result("FAIL", "PASS", objective="Back in 10s.", setup=(("Proxy", "TCP checks"),))
+    advice = Advice(fix="Change the proxy.", commands=("chaos-console app test",))
+    before = replace(before, summary=replace(before.summary, advice=(advice,)), facts=(("Warning", "A busy host."),))
+    text = read_text(before, build_result("PASS", objective="Back in 45s.", setup=(("Proxy", "HTTP checks"),)))
+
+    in_order = (
+        "PASS: 2 of 2 scenarios passed, 1 of them after failing at first",
+        "App test: shop",
+        "tidb-pause FAIL → PASS",
+        "Objective, from run 2: Back in 45s. Before: Back in 10s.",
+        "Proxy, from run 2: HTTP checks Before: TCP checks",
+        "One SQL server (TiDB) is frozen",
+        "later changes could affect them: store-kill",
+        "rolling-restart All servers restart",
+        "A busy host.",
+        "chaos-console app test",
+    )
+    positions = [text.index(each) for each in in_order]
+    assert positions == sorted(positions)
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("/home/wei/shop/bin/app --config=/etc/shop/app.toml", "…/app --config=…/app.toml"),
+        ('File "~/订单/views.py", unix:///var/run/docker.sock', 'File "…/views.py", …/docker.sock'),
+        ("http://[::1]:80/api/v1/pay root@tcp({sql})/a/b GET /status 4 ops/s", None),
+    ],
+)
+def test_document_has_no_local_paths(text: str, shown: str | None) -> None:
+    assert f"App {shown or text} " in read_text(build_result("PASS", setup=(("App", text),)))
+
+
+def test_every_scenario_has_a_sentence() -> None:
+    assert set(SCENARIO_TEXTS[Task.CLUSTER_TEST]) == {each.name for each in SCENARIOS}
+    assert set(SCENARIO_TEXTS[Task.APP_TEST]) == {each.name for each in APPLICATION_FAULTS}
+
+
+def test_compare_accepts_saved_tests(tmp_path: Path, capsys) -> None:
+    for name, verdict in (("a", "FAIL"), ("b", "PASS")):
+        result = build_result(verdict, id=name, subject=f"shop-{name}")
+        save_checklist(get_state_dir(), replace(result, rows=(replace(result.rows[0], runs=(f"run-{name}",)),)))
+    page = tmp_path / "out" / "report.html"
+
+    assert run(["experiment", "compare", "a", "b", "--fail-if-worse", "--html", str(page)]) == 0
+    assert re.search(r"tidb-pause +FAIL → PASS", capsys.readouterr().out)
+    assert "after failing at first" in page.read_text()
+    assert run(["experiment", "compare", "run-b", "run-a", "--fail-if-worse", "--json"]) == 1
+    (test,) = json.loads(capsys.readouterr().out)["tests"]
+    assert [each["result"] for each in test["scenarios"][0]["attempts"]] == ["PASS", "FAIL"]
+
+    (get_state_dir() / FOLDER / "c.json").write_text("{")
+    for other, message in (("c", "Restore or delete"), ("../a", "no cluster test or app test ../a")):
+        assert run(["experiment", "compare", "a", other]) == 2
+        assert message in capsys.readouterr().err

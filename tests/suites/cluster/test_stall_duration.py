@@ -1,0 +1,41 @@
+"""Test that a stall has one duration, and that a bound on it is never below the client's own gap."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from console.model.application import Period
+from console.model.load_tool import ToolDowntime, ToolFailure
+from console.suites.cluster.measurement import measure_fault, revise_stall
+from tests.monitor.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster, summarize
+from tests.support.impact import measure_impact
+
+from .builders import measure
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_bound_covers_the_gap_of_a_tool_that_keeps_crashing(seed: int) -> None:
+    rng = Random(seed)
+    percents, downtimes = [], []
+    for _ in range(rng.randint(1, 4)):  # Each process is down for a while, and then reports that it completed nothing.
+        began, down_s = FAULT_AT + len(percents), rng.randint(2, 5)
+        downtimes.append(ToolDowntime(began + 0.5, ToolFailure("sysbench crashed"), began + down_s + 1))
+        percents += [None] * down_s + [0] * rng.randint(1, 3)
+    gap_s = len(percents) + 0.7  # The next report has 30% of the usual work, all at its end.
+
+    outage = measure([*percents, 30, *[100] * 20], downtimes=downtimes).outage
+
+    assert outage.at_least_s <= gap_s <= outage.at_most_s + 1e-6 <= gap_s + 1
+
+
+def test_stall_that_later_samples_extend_is_reported_as_in_a_replay() -> None:
+    first, rest = [0] * 10 + [100], [0] * 5 + [100] * 20
+    early = measure_impact(build_cluster(first), DURING_FAULT)
+    measurement = measure_fault(early, Period(FAULT_AT, FAULT_AT + len(first)), 100.0, 1.0)
+    final = build_cluster(first + rest)
+
+    revised = revise_stall(measurement, measure_impact(final, DURING_FAULT), Period(FAULT_AT, FAULT_AT + 30))
+
+    assert (measurement.outage_s, revised.outage_s, summarize(final).stalled_s) == (10, 15, 15)
