@@ -11,6 +11,7 @@ from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.revert.next_step import PERIOD_S, SLOW_PERIOD_S, STUCK_PERIOD_S
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
+from console.suites.app.drivers import DRIVER_FIXES, READ_TIMEOUT_S
 from console.ui.keys import KEY_TABLE, Key, list_keys
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
@@ -155,9 +156,32 @@ def build_reverts_page() -> str:
     return _replace_sections("internals/reverts.md", {"Injection states": [INJECTION_STATES]})
 
 
+DRIVERS_INTRODUCTION = f"""
+These {READ_TIMEOUT_S}s timeouts end a hang, but outlast a store failover. Raise them if a query takes longer.
+If your URL already has parameters, replace `?` with `&`. Each row is [tested](../findings.md#sql-connection-pools) with
+an [example](../examples/README.md#sql-banks).
+
+| Driver | Timeouts | Where | Migrations |
+| --- | --- | --- | --- |"""
+
+
+def build_applications_page() -> str:
+    """Return the applications page with the current driver fixes. Code follows the table, which cannot indent it."""
+    rows, snippets = [], []
+    for driver, fix in DRIVER_FIXES.items():
+        text = f"`{fix.timeouts}`"
+        if "\n" in fix.timeouts:
+            text = "see below"
+            snippets += ["", f"{driver}:", "", "```text", fix.timeouts, "```"]
+        rows.append(f"| {driver} | {text} | {fix.where} | {fix.migrations} |")
+    sections = {"Driver timeouts": [DRIVERS_INTRODUCTION, *rows, *snippets]}
+    return _replace_sections("reference/applications.md", sections)
+
+
 PAGES: dict[str, Callable[[], str]] = {
     "reference/keybindings.md": build_keys_page,
     "reference/faults.md": build_faults_page,
+    "reference/applications.md": build_applications_page,
     "internals/reverts.md": build_reverts_page,
 }
 
