@@ -12,6 +12,7 @@ from .exit_codes import ExitCode
 from .fault import Injection, Outcome
 from .labeled_enum import LabeledEnum
 
+DATA_CHECK = "data-intact"
 CRASH_CHECK = "no-crashes"
 LOCATION_CHECK = "servers-located"
 

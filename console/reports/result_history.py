@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from console.model.checks import CheckStatus
+from console.model.checks import DATA_CHECK, CheckStatus
 from console.model.results.checklist import Checklist, ChecklistRow, Facts
 from console.model.results.scenario_text import SCENARIO_TEXTS
 from console.model.session.tasks import Task
 from console.util.formatting import pluralize
 
 ARROW = " → "
+WITH_GAPS = "PASS WITH GAPS"
 _WORST_FIRST = (CheckStatus.FAIL, CheckStatus.UNKNOWN, CheckStatus.PASS, None)
 
 
@@ -31,10 +33,20 @@ class Attempt(NamedTuple):
         summary = self.result.summary
         return self.row.status is CheckStatus.UNKNOWN and summary is not None and summary.status is CheckStatus.PASS
 
+    def find_data_status(self) -> CheckStatus | None:
+        return next((check.status for check in self.row.checks if check.name == DATA_CHECK), None)
+
+    def supersedes(self, earlier: Attempt) -> bool:
+        """Return whether this attempt tested everything that decided an earlier one."""
+        if self.row.status is None or self.is_gap:
+            return earlier.row.status is None
+        has_lost_data = earlier.find_data_status() is CheckStatus.FAIL
+        return not (has_lost_data and self.row.status is CheckStatus.PASS and self.find_data_status() is None)
+
 
 class ScenarioHistory(Struct, frozen=True):
     name: str
-    attempts: tuple[Attempt, ...]  # Those with a verdict. If there is none, the last one that was skipped.
+    attempts: tuple[Attempt, ...]  # Each supersedes the one before it. Only a single one can lack a verdict.
 
     @property
     def first(self) -> ChecklistRow:
@@ -53,10 +65,13 @@ class ScenarioHistory(Struct, frozen=True):
         cells = [read(each.row) for each in self.attempts]
         return ARROW.join(cell or "-" for cell in cells) if any(cells) else ""
 
-    def list_cells(self) -> tuple[str, str, str]:
-        """Return the deciding figures, the error counts and the client impact."""
-        errors = self.join(lambda row: dict(row.columns).get("errors", ""))
-        return self.join(lambda row: row.figure), errors, self.join(lambda row: row.clients)
+    def list_cells(self, titles: Sequence[str]) -> list[str]:
+        """Return the deciding figures, and the cells of these columns."""
+        return [self.join(lambda row: row.figure), *(self.join(partial(_read_column, title)) for title in titles)]
+
+
+def _read_column(title: str, row: ChecklistRow) -> str:
+    return dict(row.columns).get(title, "")
 
 
 class Change(NamedTuple):
@@ -91,18 +106,22 @@ class ResultHistory(Struct, frozen=True):
         """The planned scenarios: failures first, then those that turned to PASS, and skipped ones last."""
         by_name: dict[str, list[Attempt]] = {}
         for number, result in enumerate(self.results, 1):
-            for row in result.rows:
-                by_name.setdefault(row.name, []).append(Attempt(number, result, row))
+            for attempt in (Attempt(number, result, row) for row in result.rows):
+                earlier = by_name.get(attempt.row.name, [])
+                if not earlier or attempt.supersedes(earlier[-1]):
+                    by_name[attempt.row.name] = [*(each for each in earlier if each.row.status), attempt]
         scenarios = [
-            ScenarioHistory(name, tuple([each for each in attempts if each.row.status] or attempts[-1:]))
+            ScenarioHistory(name, tuple(attempts))
             for name, attempts in by_name.items()
+            # A pass of another cluster or app says nothing about this one.
+            if attempts[-1].result.subject == self.last.subject or attempts[-1].row.status is CheckStatus.FAIL
         ]
         return sorted(scenarios, key=lambda each: (_WORST_FIRST.index(each.last.status), not each.has_turned_to_pass))
 
     @property
     def unselected(self) -> list[str]:
         """The scenarios of a full test that no test planned."""
-        planned = {row.name for result in self.results for row in result.rows}
+        planned = {each.name for each in self.scenarios}
         return [name for name in SCENARIO_TEXTS[self.task] if name not in planned]
 
     @property
@@ -125,6 +144,20 @@ class ResultHistory(Struct, frozen=True):
         return describe_verdict([self])
 
     @property
+    def count_titles(self) -> tuple[str, ...]:
+        """The columns that count failed requests."""
+        return ("errors", "timeouts") if self.task is Task.APP_TEST else ("errors",)
+
+    def list_caveats(self) -> Iterator[str]:
+        """Yield what makes a later PASS weaker than it looks."""
+        for earlier, later in pairwise(self.results):
+            if earlier.subject != later.subject:
+                first, second = (each.subject or "an unnamed subject" for each in (earlier, later))
+                yield f"The runs tested {first}, and then {second}."
+            if earlier.limit_s and later.limit_s and later.limit_s > earlier.limit_s:
+                yield f"{self.heading}: the limit was raised from {earlier.limit_s:g}s to {later.limit_s:g}s."
+
+    @property
     def changes(self) -> list[Change]:
         changes = []
         for number, results in enumerate(pairwise(self.results), 2):
@@ -135,11 +168,16 @@ class ResultHistory(Struct, frozen=True):
 
     @property
     def is_worse(self) -> bool | None:
-        """Whether a scenario turned from PASS to FAIL. None if none was repeated, or a repeat lacks a clear verdict."""
-        pairs = {(each.first.status, each.last.status) for each in self.scenarios if len(each.attempts) > 1}
-        if (CheckStatus.PASS, CheckStatus.FAIL) in pairs:
+        """Whether a scenario fails after it had passed. None if that cannot be ruled out, as for a new failure."""
+        chains = [[each.row.status for each in scenario.attempts] for scenario in self.scenarios]
+        if any(chain[-1] is CheckStatus.FAIL and CheckStatus.PASS in chain for chain in chains):
             return True
-        return False if pairs and not any(CheckStatus.UNKNOWN in pair for pair in pairs) else None
+        is_new_failure = (
+            each.first.status is CheckStatus.FAIL and each.attempts[0].number > 1 for each in self.scenarios
+        )
+        repeated = [chain for chain in chains if len(chain) > 1]
+        is_unclear = any(is_new_failure) or any(chain[-1] is CheckStatus.UNKNOWN for chain in repeated)
+        return False if repeated and not is_unclear else None
 
 
 def find_worst(statuses: Iterable[CheckStatus]) -> CheckStatus:
@@ -158,8 +196,13 @@ def describe_verdict(histories: Sequence[ResultHistory]) -> str:
         "inconclusive": statuses.count(CheckStatus.UNKNOWN),
     }
     parts += [f"{count} {text}" for text, count in counts.items() if count]
-    has_gaps = status is CheckStatus.PASS and CheckStatus.UNKNOWN in statuses
-    return f"{'PASS WITH GAPS' if has_gaps else status.label}: {', '.join(parts)}"
+    if status is CheckStatus.UNKNOWN and CheckStatus.UNKNOWN not in statuses:
+        parts.append("but a run did not finish")
+    last_attempts = (scenario.attempts[-1] for each in histories for scenario in each.scenarios)
+    has_gaps = any(
+        each.result.verdict == WITH_GAPS and each.row.status is not CheckStatus.PASS for each in last_attempts
+    )
+    return f"{WITH_GAPS if has_gaps and status is CheckStatus.PASS else status.label}: {', '.join(parts)}"
 
 
 def list_setup(result: Checklist) -> Facts:
@@ -177,12 +220,11 @@ def group_results(results: Sequence[Checklist], *, is_pair: bool = False) -> lis
     """Group tests by what they tested. A simulated test never supersedes a real one.
 
     Args:
-        is_pair: The user named one test as before and one as after, so a renamed app is still the same.
+        is_pair: The user named one test as before and one as after, so a renamed app or cluster is still compared.
     """
     groups: dict[object, list[Checklist]] = {}
     for result in results:
-        is_app = result.task is Task.APP_TEST and not is_pair
-        key = (result.task, result.mode, is_app and (result.subject, dict(result.setup).get("Requests")))
+        key = (result.task, result.mode, None if is_pair else (result.subject, dict(result.setup).get("Requests")))
         groups.setdefault(key, []).append(result)
     return [ResultHistory(tuple(group)) for group in groups.values()]
 
@@ -198,7 +240,7 @@ def to_data(history: ResultHistory) -> dict[str, Any]:
                 "seconds": row.figure_s,
                 "is_lower_bound": row.figure.startswith(">"),
                 "clients": row.client_impact,
-                "errors": dict(row.columns).get("errors"),
+                **{title: _read_column(title, row) or None for title in history.count_titles},
             }
             for _, result, row in scenario.attempts
         ]
@@ -210,6 +252,7 @@ def to_data(history: ResultHistory) -> dict[str, Any]:
         "ids": [each.id for each in history.results],
         "verdict": history.verdict,
         "scenarios": scenarios,
+        "caveats": list(history.list_caveats()),
         "changes": [each._asdict() for each in history.changes],
         "not_selected": history.unselected,
     }

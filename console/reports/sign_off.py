@@ -5,7 +5,6 @@ It goes from the verdict to the setup, the scenarios and what remains unknown. W
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from xml.etree.ElementTree import Element
 
@@ -17,6 +16,7 @@ from console.model.results.scenario_text import describe_scenario
 from console.model.session.tasks import Task
 from console.model.view import Mode
 from console.util.formatting import format_sentence, format_utc, join_words, pluralize
+from console.util.private_text import hide_directories
 
 from .markup import build_element as tag
 from .result_article import (
@@ -42,7 +42,6 @@ _SIMULATED = "ran on a simulated cluster, and says nothing about a real one"
 _UNSEEN_CHANGES = (
     "The console does not see changes to an app's code or config files, or to a proxy that it does not run."
 )
-_LOCAL_DIRECTORY = re.compile(r"(?<![\w./})\]])(?:(?:file|unix)://|~)?(?:/[\w.@+~-]+)+/(?=[\w.@+~-])")
 
 
 def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Element:
@@ -54,6 +53,7 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
     caveats = (
         f"{'This test' if len(histories) == 1 else 'A test marked as simulated'} {_SIMULATED}." if simulated else "",
         f"{pluralize(untested, 'other scenario')} did not run; see “Not tested or inconclusive”." if untested else "",
+        *(text for each in histories for text in each.list_caveats()),
         problem and format_sentence(f"the command did not finish: {problem}"),
     )
     overview = [(_name(each), _build_history_verdict(each)) for each in histories]
@@ -70,8 +70,8 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
         class_="sign-off",
     )
     for element in article.iter():
-        element.text = element.text and _LOCAL_DIRECTORY.sub("…/", element.text)
-        element.tail = element.tail and _LOCAL_DIRECTORY.sub("…/", element.tail)
+        element.text = element.text and hide_directories(element.text)
+        element.tail = element.tail and hide_directories(element.tail)
     return article
 
 
@@ -106,12 +106,14 @@ def _build_history(history: ResultHistory) -> Iterator[Element | None]:
 
 
 def _build_results(history: ResultHistory) -> Element | None:
+    titles = history.count_titles
     rows: list[TableRow] = [
-        (each.name, _build_verdicts(each), *each.list_cells()) for each in history.scenarios if each.last.status
+        (each.name, _build_verdicts(each), *each.list_cells(titles), each.join(lambda row: row.clients))
+        for each in history.scenarios
+        if each.last.status
     ]
-    return build_table(
-        ("Scenario", "Verdict", history.last.figure_title.capitalize(), "Errors", "Clients"), rows, "changes"
-    )
+    head = ("scenario", "verdict", history.last.figure_title, *titles, "clients")
+    return build_table([title.capitalize() for title in head], rows, "changes")
 
 
 def _build_verdicts(scenario: ScenarioHistory) -> Element:
@@ -166,7 +168,7 @@ def _build_attempt(attempt: Attempt, scenario: ScenarioHistory, *, is_series: bo
 
 
 def _is_technical(detail: str) -> bool:
-    return "\n" in detail or bool(INLINE_COMMAND.search(detail) or _LOCAL_DIRECTORY.search(detail))
+    return "\n" in detail or bool(INLINE_COMMAND.search(detail)) or hide_directories(detail) != detail
 
 
 def _list_unknowns(history: ResultHistory) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from functools import lru_cache
 
@@ -27,3 +28,24 @@ def hide_private(text: str) -> str:
     for pattern, replacement in _REPLACEMENTS:
         text = pattern.sub(replacement, text)
     return text
+
+
+_DIRECTORY_PATH = re.compile(
+    r"(?:(?<![\w./})\]])|(?<= -[A-Za-z]))(?:file://|unix://|(?P<relative>~|\.\.))?"
+    r"(?P<path>/(?P<top>[\w.@+~-]+)(?:/[\w.@+~-]+)+)"
+)
+
+
+def hide_directories(text: str) -> str:
+    """Shorten each local path to its last part, as in `…/app.log`.
+
+    A path is local if its top-level directory exists on this host, which spares URL paths such as `/api/status`.
+    """
+
+    def shorten(match: re.Match[str]) -> str:
+        if not (match["relative"] or os.path.isdir(f"/{match['top']}")):
+            return match[0]
+        is_home = not match["relative"] and match["path"] == os.path.expanduser("~")
+        return "~" if is_home else f"…/{match['path'].rpartition('/')[2]}"
+
+    return _DIRECTORY_PATH.sub(shorten, text)

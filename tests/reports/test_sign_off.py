@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from console.cli.main import run
-from console.model.checks import CheckStatus
+from console.model.checks import DATA_CHECK, CheckResult, CheckStatus
 from console.model.result_summary import Advice, ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow
 from console.model.results.scenario_text import SCENARIO_TEXTS
@@ -23,6 +23,7 @@ from console.suites.app.faults import APPLICATION_FAULTS
 from console.suites.cluster.scenarios import SCENARIOS
 from console.util.structs import replace
 
+GAPS = "PASS WITH GAPS: 1 of 1 scenario passed"
 STATUS_BY_VERDICT = {"FAIL": CheckStatus.FAIL, "INCONCLUSIVE": CheckStatus.UNKNOWN, "PASS": CheckStatus.PASS}
 
 
@@ -50,6 +51,8 @@ def read_text(*results: Checklist) -> str:
     [
         pytest.param([("FAIL", "PASS"), ("PASS", "PASS")], "PASS", False, id="fixed"),
         pytest.param([("FAIL", "PASS"), ("PASS", "FAIL")], "FAIL", True, id="the fix breaks another"),
+        pytest.param([("FAIL", ""), ("PASS", "FAIL")], "FAIL", None, id="the rerun adds a failure"),
+        pytest.param([("FAIL", ""), ("PASS", ""), ("FAIL", "")], "FAIL", True, id="fails again"),
         pytest.param([("FAIL", "FAIL"), ("PASS", "")], "FAIL", False, id="a failure is not rerun"),
         pytest.param([("FAIL", ""), ("", "PASS")], "FAIL", None, id="nothing in common"),
         pytest.param([("FAIL", ""), ("SKIP", "PASS")], "FAIL", None, id="a skip does not erase a failure"),
@@ -67,6 +70,25 @@ def test_pass_of_something_else_does_not_fix_a_failure(other: dict) -> None:
     text = read_text(build_result("FAIL"), build_result("PASS", **other))
     assert "FAIL: 1 of 2 scenarios passed, 1 failed" in text
     assert "FAIL → PASS" not in text
+
+
+def test_weaker_rerun_does_not_fix_a_failure() -> None:
+    failed = build_result("FAIL", limit_s=10)
+    lost = replace(failed, rows=(replace(failed.rows[0], checks=(CheckResult(DATA_CHECK, CheckStatus.FAIL),)),))
+    assert "FAIL: 0 of 1 scenario passed" in read_text(lost, build_result("PASS"))
+
+    gap = replace(build_result("INCONCLUSIVE", "PASS"), summary=ResultSummary(status=CheckStatus.PASS, verdict=GAPS))
+    assert "FAIL: 1 of 2 scenarios passed" in read_text(failed, gap)
+    assert "PASS WITH GAPS: 1 of 2 scenarios passed" in read_text(gap, gap)
+
+    verdict_box = read_text(failed, build_result("PASS", limit_s=45)).partition("What was tested")[0]
+    assert "raised from 10s to 45s" in verdict_box
+
+
+def test_pair_of_different_subjects_keeps_no_earlier_pass() -> None:
+    (history,) = group_results([build_result("FAIL", "PASS"), build_result("PASS", subject="billing")], is_pair=True)
+    assert ([each.name for each in history.scenarios], "store-kill" in history.unselected) == (["tidb-pause"], True)
+    assert list(history.list_caveats()) == ["The runs tested shop, and then billing."]
 
 
 def test_document_says_what_changed_and_what_is_unknown() -> None:
@@ -94,9 +116,10 @@ def test_document_says_what_changed_and_what_is_unknown() -> None:
 @pytest.mark.parametrize(
     ("text", "shown"),
     [
-        ("/home/wei/shop/bin/app --config=/etc/shop/app.toml", "…/app --config=…/app.toml"),
+        ("/tmp/wei/shop/bin/app --config=/etc/shop/app.toml", "…/app --config=…/app.toml"),
         ('File "~/订单/views.py", unix:///var/run/docker.sock', 'File "…/views.py", …/docker.sock'),
-        ("http://[::1]:80/api/v1/pay root@tcp({sql})/a/b GET /status 4 ops/s", None),
+        ("cc -I/usr/include/x ../../wei/a.c", "cc -I…/x …/a.c"),
+        ("http://[::1]:80/api/v1/pay root@tcp({sql})/a/b GET /api/status 4 ops/s", None),
     ],
 )
 def test_document_has_no_local_paths(text: str, shown: str | None) -> None:

@@ -5,11 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
+import msgspec
+
 from console.model.checks import CheckStatus
 from console.model.results.checklist import Checklist, ChecklistRow
 from console.model.results.scenario_text import describe_scenario
 from console.model.view import Chapter, View
 from console.session.replay.playback import ReplaySession
+from console.util.private_text import hide_directories
 from console.util.structs import replace
 
 from .virtual_session import FRAME_PERIOD_S
@@ -23,6 +26,7 @@ RESULT_S = 8.0
 
 def iterate_clips(session: ReplaySession, result: Checklist, speed: float) -> Iterator[tuple[View, float]]:
     """Yield each view of an evaluated recording, with the seconds for which it is shown."""
+    result = _hide_paths(result)
     assert result.task is not None
     played = [(row, row.chart) for row in result.rows if row.chart is not None]
     rows = {
@@ -49,4 +53,15 @@ def iterate_clips(session: ReplaySession, result: Checklist, speed: float) -> It
         verdict = row.verdict if row.summary is None else row.summary.verdict
         view = build_view(ended, replace(chapter, caption=verdict, has_failed=row.status is CheckStatus.FAIL))
         yield view, CAPTION_S
-    yield replace(view, chapter=None, checklist=replace(result, notes=())), RESULT_S  # The notes have local paths.
+    yield replace(view, chapter=None, checklist=result), RESULT_S
+
+
+def _hide_paths(result: Checklist) -> Checklist:
+    def hide(value: object) -> object:
+        if isinstance(value, dict):
+            return {key: hide(each) for key, each in value.items()}
+        if isinstance(value, (list, tuple)):
+            return [hide(each) for each in value]
+        return hide_directories(value) if isinstance(value, str) else value
+
+    return msgspec.convert(hide(msgspec.to_builtins(replace(result, notes=()))), Checklist)

@@ -47,7 +47,8 @@ def round_rate(ops: float, baseline_ops: float | None = None) -> float:
 def label_period(period: ImpactPeriod) -> str:
     """Return a short label for a period, such as `stalled 12s`."""
     if period.type is ImpactType.FAILING:
-        return pluralize(period.errors, "error")
+        is_app = period.source is Source.APPLICATION  # Its failed probes include timeouts.
+        return f"{period.errors:,} failed" if is_app else pluralize(period.errors, "error")
     if period.tool_failure is not None:
         return f"tool down {format_duration(period.seconds)}"
     if period.type is ImpactType.DEGRADED and period.has_hung:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.model.application import DataStatus, Verification
-from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, check_reach, merge_results
+from console.model.checks import CRASH_CHECK, DATA_CHECK, CheckResult, CheckStatus, check_reach, merge_results
 from console.suites.checks import check_lifecycle
 from console.suites.evidence import Evidence
 from console.util.structs import replace
@@ -11,7 +11,6 @@ from console.util.structs import replace
 from .result import FaultTrial, Survival
 
 RECOVERY_CHECK = "app-recovered"
-DATA_CHECK = "data-intact"
 _PROBE_IGNORES_CLUSTER = (
     "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"

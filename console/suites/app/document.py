@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from itertools import takewhile
 from pathlib import PurePath
 
 from console.experiments.runs.session_application import list_application_options
@@ -33,10 +34,11 @@ from .report import ApplicationResult
 from .result import Survival
 
 MAX_FACT_LENGTH = 150
-MAX_SUBJECT_WORDS = 3
+MAX_SUBJECT_WORDS = 2
 FAULT_AT_RISK = "store-kill"  # A timeout or a health check that fires too early turns its stall into errors.
 TIMEOUT_WITHIN_S = READ_TIMEOUT_S + 15.0  # A request hangs until its timeout, and may first have waited in a queue.
 _STATUS_BY_RESULT = {"PASS": CheckStatus.PASS, "FAIL": CheckStatus.FAIL}
+_LAUNCHERS = ("env", "sh", "bash")
 _NAME = re.compile(r"[A-Za-z][\w.+-]*")
 
 
@@ -82,7 +84,7 @@ def add_result(checklist: Checklist, result: ApplicationResult, shell: ShellOpti
             ("Tables", elide_middle(", ".join(result.tables or ()), MAX_FACT_LENGTH)),
         ),
         setup=_describe_setup(result),
-        subject=_name_app(application),
+        subject=_name_app(result),
         objective=(
             f"Once the cluster can serve requests, the app stays down, or keeps a request waiting, for at most "
             f"{application.within:g}s (app lag){data_objective}. A brief burst of errors is counted, but allowed."
@@ -96,13 +98,19 @@ def _add_app(shell: ShellOptions, application: ApplicationSettings) -> ShellOpti
     return replace(shell, app=tuple(shlex.split(" ".join(list_application_options(application)))))
 
 
-def _name_app(application: ApplicationSettings) -> str:
+def _name_app(result: ApplicationResult) -> str:
     """Return a name such as `node server.js`. It omits options and connection strings, which a fix may change."""
+    application = result.application
     if application.is_simulated:
         return "sample app"
-    words = [PurePath(word).name for word in clean_structure(application.command) if not set(word) & set(":@={")]
-    names = [word for word in words if _NAME.fullmatch(word)]
-    return " ".join(names[:MAX_SUBJECT_WORDS]) or _describe_probe(application)
+    words = takewhile(lambda word: not word.startswith("-"), clean_structure(application.command))
+    names = (PurePath(word).name for word in words if not set(word) & set(":@={"))
+    program = [name for name in names if _NAME.fullmatch(name) and name not in _LAUNCHERS]
+    return " ".join(program[:MAX_SUBJECT_WORDS]) or _find_driver(result) or _describe_probe(application)
+
+
+def _find_driver(result: ApplicationResult) -> str:
+    return next((str(each.driver) for each in result.trials if each.driver not in (None, SqlDriver.UNKNOWN)), "")
 
 
 def _describe_probe(application: ApplicationSettings) -> str:
@@ -112,12 +120,11 @@ def _describe_probe(application: ApplicationSettings) -> str:
 
 def _describe_setup(result: ApplicationResult) -> Facts:
     application = result.application
-    driver = next((trial.driver for trial in result.trials if trial.driver not in (None, SqlDriver.UNKNOWN)), "")
     command = shlex.join(clean_structure(application.command)) or "started outside the console"
     requests = "simulated" if application.is_simulated else _describe_probe(application)
     return (
         ("App", application.url if application.is_simulated else command),
-        ("Driver", str(driver or "")),
+        ("Driver", _find_driver(result)),
         ("Requests", f"{requests}, up to {PROBES_PER_S} per second"),
         ("Cluster", summarize_topology(result.servers)),
         ("Proxy", "" if result.tables is None else result.proxy.describe()),

@@ -87,10 +87,10 @@ class FaultTrial(Struct, frozen=True):
             return None
         return round(self.longest_stall_s, 1)
 
-    def describe_impact(self) -> str:
-        """Return what the app's users experienced, such as `stalled 16s, 3 errors`."""
+    def list_effects(self) -> list[str]:
+        """Return what the app's users experienced, worst first, such as `stalled 16s` and `3 errors`."""
         if self.outage_s is None:
-            return "not measured"
+            return ["not measured"]
         effects = []
         if self.verdict is Survival.NEVER:
             effects.append("stayed down")
@@ -99,11 +99,8 @@ class FaultTrial(Struct, frozen=True):
         elif self.stalls:
             is_open = self.is_cut_short or self.application_back_s is None
             effects.append(f"stalled {'>' if is_open else ''}{self.longest_stall_s:.0f}s")
-        elif self.timeouts:
-            effects.append(pluralize(self.timeouts, "timeout"))
-        if self.errors:
-            effects.append(pluralize(self.errors, "error"))
-        return ", ".join(effects) or "no stall"
+        counts = ((self.errors, "error"), (self.timeouts, "timeout"))
+        return [*effects, *(pluralize(count, noun) for count, noun in counts if count)] or ["no stall"]
 
     @property
     def is_lag_a_hang(self) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from console.faults.scratch.evidence import format_place
 from console.model.result_summary import Advice
 from console.model.vocabulary import FaultType
@@ -82,8 +84,10 @@ def _describe_impact(evidence: ScenarioEvidence) -> str:
 
     effects = []
     if measurement.outage.at_least_s:
-        limit = "up to " if measurement.outage.at_least_s < measurement.outage_s else ""
-        effects.append(f"stalled for {limit}{format_duration(measurement.outage_s)}")
+        if measurement.outage.at_least_s < measurement.outage_s:
+            effects.append(f"stalled for up to {format_duration(math.ceil(measurement.outage_s))}")
+        else:
+            effects.append(f"stalled for {format_duration(measurement.outage_s)}")
         if measurement.slow_tail_s:
             effects.append(f"were slow for another {format_duration(measurement.slow_tail_s)}")
     elif measurement.unmeasured_s:

@@ -200,7 +200,7 @@ def _format_outage(outage: Bounds) -> str:
         return f">{outage.at_least_s:.0f}s" if outage.at_least_s else NO_VALUE
     if not outage.at_most_s:
         return "none"
-    return f"{'≤' if outage.at_least_s < outage.at_most_s else ''}{outage.at_most_s:.0f}s"
+    return f"≤{math.ceil(outage.at_most_s)}s" if outage.at_least_s < outage.at_most_s else f"{outage.at_most_s:.0f}s"
 
 
 def _format_rejoin(measurement: ScenarioMeasurement) -> str:

@@ -192,7 +192,7 @@ class ResultsScreen(ConsoleScreen):
 
     def find_subject(self) -> View | str | None:
         latest = self.view.checklist
-        if latest is None or latest.id != self.checklist.id:
+        if latest is None or latest.id != self.checklist.id or self.view.playback is not None:
             return self.checklist.heading
         return (self.view.task_view or latest.heading) if latest.is_background else None
 

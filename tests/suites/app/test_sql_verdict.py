@@ -172,7 +172,7 @@ def test_hung_request_fails_although_later_probes_pass() -> None:
 
 def test_hang_within_the_limit_is_the_lag() -> None:
     trial = evaluate(hangs=(range(21, 30),))
-    assert (trial.verdict, trial.lag_s, trial.describe_impact()) == (Survival.SURVIVED, 8, "a request hung 8s")
+    assert (trial.verdict, trial.lag_s, trial.list_effects()) == (Survival.SURVIVED, 8, ["a request hung 8s"])
 
 
 def test_hung_server_that_no_probe_reached_is_not_a_pass() -> None:

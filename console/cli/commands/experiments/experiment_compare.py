@@ -111,9 +111,12 @@ def _compare_tests(histories: Sequence[ResultHistory], html: Path | None, *, as_
 
 def _print_history(history: ResultHistory) -> None:
     click.echo(clean_line(f"{history.heading} ({history.last.mode.lower()})", 200))
-    click.echo(f"{clean_line(history.verdict, 200)}\n")
-    rows = [(each.name, each.join(lambda row: row.verdict), *each.list_cells()) for each in history.scenarios]
-    print_table([row[:-1] for row in rows], ("scenario", "verdict", history.last.figure_title, "errors"))
+    for text in (history.verdict, *history.list_caveats()):
+        click.echo(wrap_text(text))
+    click.echo()
+    titles = history.count_titles
+    rows = [(each.name, each.join(lambda row: row.verdict), *each.list_cells(titles)) for each in history.scenarios]
+    print_table(rows, ("scenario", "verdict", history.last.figure_title, *titles))
     for change in history.changes:
         click.echo(wrap_text(clean_line(change.after, 600), f"{change.label} changed to: "))
 
