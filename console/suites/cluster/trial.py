@@ -10,7 +10,7 @@ from console.model.application import Period
 from console.model.component import Role
 from console.model.fault import Injection, InjectionRequest
 from console.model.health.membership import has_votes, list_components
-from console.model.platform import PlatformError, load_traits
+from console.model.platform import PlatformError
 from console.model.results.checklist import ScenarioChart
 from console.model.servers.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.session.session_api import RefusedError
@@ -30,7 +30,7 @@ from . import data_check
 from .conditions import HostWatch, check_baseline, suggest_lower_rate
 from .evidence import ScenarioEvidence
 from .hung_requests import HangWatch
-from .measurement import add_rejoin, add_restart, measure_fault
+from .measurement import add_rejoin, add_restart, measure_fault, revise_stall
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
@@ -53,9 +53,8 @@ class ScenarioTrial(Trial):
             rto_s=report.rto_s,
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
-            has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
-            balancer_advice=load_traits(harness.actor.lab.platform).balancer_advice,
-            proxy_fix=report.proxy_fix,
+            proxy=report.proxy,
+            pd_endpoint=self.session.cluster.pd_endpoint,
             is_simulated=harness.is_embedded,
             shell=report.shell,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
@@ -109,7 +108,7 @@ class ScenarioTrial(Trial):
         overload = self._host.describe_overload()
         impact = self._watch.measure_impact()
         samples = select_baseline(list_client_samples(impact), Period(-math.inf, math.inf), impact.load_changes)
-        conditions = check_baseline(samples, is_overloaded=bool(overload))
+        conditions = check_baseline(samples, self._baseline_ops or 0.0, is_overloaded=bool(overload))
         self.evidence.conditions = replace(conditions, overload=overload)
         doubt = self.evidence.conditions.describe_doubt()
         if doubt and not self._has_warned:
@@ -305,6 +304,8 @@ class ScenarioTrial(Trial):
             self._measure_fault()
         if evidence.measurement is not None and self._measured is not None:
             impact = self._watch.measure_impact()
+            if not self._is_restart:
+                evidence.measurement = revise_stall(evidence.measurement, impact, self._measured)
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
             self.chart = self._capture_chart(self._measured, evidence.measurement.recovery_s)
