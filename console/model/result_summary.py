@@ -12,7 +12,7 @@ from console.util.structs import replace
 
 from .checks import CheckStatus
 
-INLINE_COMMAND = re.compile(r"`(chaos-console [^`]+)`")
+INLINE_COMMAND = re.compile(r"`((?:chaos-console|curl|kubectl) [^`]+)`")
 REVERT_STEP = "A fault may still be active. Run `chaos-console revert`."
 
 

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from console.cli.output.wrapped_text import wrap_text
 from console.faults.other_users.markers import format_purge_command
 from console.model.servers.pd_endpoint import PdEndpoint
 from console.tikv.pd_curl import build_direct_endpoint, format_pd_curl
 from console.tikv.tls import NO_TLS, TlsAccess, load_tls
+from console.ui.wrapped_table import COMMAND_STYLE, draw_prose
 from console.util.safe_output import clean_line
 from tests.support.pki import create_certificates
 
@@ -58,3 +60,10 @@ def test_tls_options(name: str | None, target: str, tmp_path: Path, monkeypatch:
 def test_command_survives_redaction() -> None:
     command = format_purge_command(PdEndpoint("https://pd0:2379", ("curl", "--key", "/var/lib/pd-tls/tls.key")))
     assert clean_line(command) == command
+
+
+def test_command_in_a_warning_stays_on_one_line() -> None:
+    command = format_purge_command(PdEndpoint("http://pd0:2379"))
+    warning = f"To cancel, run `{command}`"
+    assert command in wrap_text(warning, "Warning  ")
+    assert ((command, COMMAND_STYLE),) in draw_prose(warning, 40)
