@@ -19,7 +19,8 @@ class ShellOptions(Struct, frozen=True, kw_only=True):
     def format_command(self, command: str) -> str:
         """Return a command such as `cluster test` with these options."""
         selection = ["--only", ",".join(self.only)] if self.only else []
-        return f"chaos-console {command} {shlex.join([*self.cluster, *selection, *self.test, *self.app])}".rstrip()
+        words = (*self.cluster, *selection, *self.test, *self.app)
+        return f"chaos-console {command} {' '.join(map(_quote, words))}".rstrip()
 
     def complete_commands(self, text: str, record: str) -> str:
         """Add the cluster or the recording to the commands that a text names without arguments."""
@@ -28,3 +29,8 @@ class ShellOptions(Struct, frozen=True, kw_only=True):
             complete = shlex.join(["chaos-console", command, *filter(None, words)])
             text = text.replace(f"`chaos-console {command}`", f"`{complete}`")
         return text
+
+
+def _quote(word: str) -> str:
+    """Quote a word for a shell. Double quotes keep a nested command readable, if nothing in it would be expanded."""
+    return f'"{word}"' if "'" in word and not set(word) & set('"$`!\\') else shlex.quote(word)

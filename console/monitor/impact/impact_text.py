@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import describe_error_codes
@@ -110,7 +112,8 @@ def format_length(period: ImpactPeriod, *, is_final: bool = True) -> str:
     duration = format_duration(period.seconds)
     if period.is_start_unknown or period.is_end_unknown or (period.is_ongoing and not is_final):
         return f"{duration} or more"
-    return f"up to {duration}" if period.unmeasured and not period.is_ongoing else duration
+    is_upper_bound = period.unmeasured and not period.is_ongoing
+    return f"up to {format_duration(math.ceil(period.seconds))}" if is_upper_bound else duration
 
 
 def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:

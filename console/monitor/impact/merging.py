@@ -8,7 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.application import Period
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap
+from console.model.impact_periods import (
+    ImpactPeriod,
+    ImpactType,
+    Source,
+    clip_periods,
+    measure_overlap,
+    subtract_periods,
+)
 from console.util.structs import replace
 
 from .thresholds import HOLD_S, MAX_DETECTION_LAG_S, MAX_RETURN_S, MIN_MISSED_S, MIN_RESUMED_S
@@ -85,10 +92,37 @@ def add_probe_periods(
             continue
         overlapping = [period for period in periods if measure_overlap(period.span, probed.span)]
         if _adds_information(probed, overlapping, source, covered):
-            merged.append(probed)
+            merged = _add_probed(merged, probed)
         elif probed.type not in (ImpactType.BLOCKED, ImpactType.HIGH_LATENCY) and not source.is_conclusive:
             merged = _replace_losses(merged, probed)  # the probes time a stall better than this source does
     return sorted(merged, key=lambda period: period.began)
+
+
+def _add_probed(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[ImpactPeriod]:
+    """Add a probe period. If a client resumed reporting during a probe stall and was stalled too, that is one stall.
+
+    It remains the client's, because its reports are the better evidence. The time without reports is `unmeasured`.
+    """
+    parts = [
+        each
+        for each in periods
+        if each.type is probed.type is ImpactType.STALLED
+        and each.source is Source.CLIENT
+        and each.is_start_unknown
+        and probed.began < each.began < probed.ended
+    ]
+    if not parts or not all(each.is_end_unknown for each in parts[:-1]):
+        return [*periods, probed]
+    span = Period(probed.began, parts[-1].ended)
+    stall = replace(
+        parts[-1],
+        began=span.began,
+        is_start_unknown=False,
+        gaps=tuple(gap for each in parts for gap in each.gaps),
+        served=tuple(served for each in parts for served in each.served),
+        unmeasured=tuple(subtract_periods([span], (seen for each in parts for seen in each.observed))),
+    )
+    return [*(each for each in periods if each not in parts), stall]
 
 
 def _adds_information(

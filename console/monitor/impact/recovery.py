@@ -139,6 +139,7 @@ def measure_service(
     chains = merge_periods([*doubtful, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
     possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in doubtful)]
     restarts = [period.span for period in periods if period.tool_failure is not None]
+    baseline_ops = None if impact.traffic is None else impact.traffic.baseline_ops
     error_count = sum(each.total for each in errors)
     return ServiceRecord(
         window=window,
@@ -147,7 +148,7 @@ def measure_service(
         disruptions=clip_periods(disruptions, window),
         failures=clip_periods([*gaps, *error_spans], window),
         unmeasured=unmeasured,
-        silences=clip_periods((_extend_to_completions(gap, samples) for gap in unmeasured), window),
+        silences=clip_periods((_extend_to_completions(gap, samples, baseline_ops) for gap in unmeasured), window),
         lost=[gap for gap in unmeasured if not any(measure_overlap(gap, restart) for restart in restarts)],
         possible_disruptions=clip_periods(possible_disruptions, window),
         errors=error_count,
@@ -213,17 +214,20 @@ def list_unmeasured(samples: Sequence[TrafficSample], window: Period) -> list[Pe
     return clip_periods(gaps, window)
 
 
-def _extend_to_completions(gap: Period, samples: Sequence[TrafficSample]) -> Period:
+def _extend_to_completions(gap: Period, samples: Sequence[TrafficSample], baseline_ops: float | None) -> Period:
     """Return the longest time without a completed request that can contain an unmeasured period.
 
-    A restarted tool has a new series of reports, in which a few empty ones are too short to count as a stall. A report
-    does not say when its requests completed, so they are assumed to have taken as little time as in the busiest one.
+    A restarted tool has a new series of reports, in which a few empty ones are too short to count as a stall. As for a
+    stall, the reports at both ends add the time that their missing work would have taken.
     """
-    peak_ops = max((each.ops for each in samples), default=0.0)
+
+    def measure_missed_s(sample: TrafficSample) -> float:
+        return sample.seconds * max(0.0, 1 - sample.ops / (baseline_ops or math.inf))
+
     before = next((each for each in reversed(samples) if each.t <= gap.began and each.ops), None)
     after = next((each for each in _select_after(samples, gap.ended) if each.ops), None)
-    began = gap.began if before is None else before.t - before.seconds * (1 - before.ops / peak_ops)
-    ended = math.inf if after is None else after.t - after.seconds * after.ops / peak_ops
+    began = gap.began if before is None else before.t - measure_missed_s(before)
+    ended = math.inf if after is None else after.t - after.seconds + measure_missed_s(after)
     return Period(min(gap.began, began), max(gap.ended, ended))
 
 

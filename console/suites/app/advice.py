@@ -82,7 +82,7 @@ def advise_on_hang(trial: FaultTrial, proxy: SqlProxy) -> tuple[Advice, ...]:
     if fix is None:
         timeouts = Advice(fix=f"{goal} For your driver, see {_DRIVER_TABLE}.", risk=_FAILOVER_RISK)
     else:
-        where = f"{goal} {trial.driver}: {fix.where}:"
+        where = f"{goal} For {trial.driver}, {fix.where}:"
         timeouts = Advice(fix=where, config=fix.timeouts, risk=f"{_FAILOVER_RISK} {fix.migrations}")
     return replace(advice, why=why), timeouts
 

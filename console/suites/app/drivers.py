@@ -67,13 +67,13 @@ DRIVER_FIXES: Mapping[SqlDriver, DriverFix] = {
     ),
     SqlDriver.NODE: DriverFix(
         timeouts=_NODE_TIMEOUTS,
-        where="mysql2 has no socket timeout option, so add this after `createPool`",
+        where="add this after `createPool`, because the driver has no socket timeout option",
         migrations="Run migrations on a connection outside this pool.",
         reconnect="use `createPool`, not a long-lived `createConnection`",
     ),
     SqlDriver.PHP: DriverFix(
         timeouts=_PHP_TIMEOUTS,
-        where="`PDO::ATTR_TIMEOUT` does not limit queries, so add this before `new PDO`",
+        where="add this before `new PDO`, because `PDO::ATTR_TIMEOUT` does not limit queries",
         migrations="The condition exempts command-line scripts, such as migrations.",
         reconnect="create a new `PDO` for each request or job",
     ),

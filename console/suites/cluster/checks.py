@@ -245,7 +245,9 @@ def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
     waits = evidence.waits
     if evidence.hung_until_s > evidence.rto_s:
         subject = pluralize(waits.hung_count, "connection") if waits.hung_count else "A request"
-        return _fail_rto(name, f"{subject} still hung after {format_duration(evidence.hung_until_s)}", evidence)
+        is_wait_late = waits.hung_count and evidence.longest_wait_s > evidence.rto_s  # The row then shows the wait.
+        seconds = evidence.longest_wait_s if is_wait_late else evidence.hung_until_s
+        return _fail_rto(name, f"{subject} still hung after {format_duration(seconds)}", evidence)
     if waits.hung_count and not evidence.has_timely_timeout:
         return CheckResult(name, CheckStatus.UNKNOWN, "A request was still waiting when the fault ended.", REPLAY_STEP)
     if waits.ended_by and _can_hang_connections(evidence):

@@ -124,7 +124,10 @@ def _draw_explanation(facts: Sequence[tuple[str, str]], summary: ResultSummary, 
     blocks = []
     for advice in summary.advice:
         parts = _draw_advice(advice, columns - width).items()
-        blocks.append([each for label, lines in parts for each in draw_labeled(label, lines, width)])
+        block = [each for label, lines in parts for each in draw_labeled(label, lines, width)]
+        if "\n " in advice.config:  # Indentation matters to such code, so it must be copied without a margin.
+            block = [each[-1:] if each[-1][1] == CONFIG_STYLE else each for each in block]
+        blocks.append(block)
     return draw_facts(facts, columns, "t", width) + stack(*blocks) + draw_facts(steps, columns, "t", width)
 
 

@@ -7,9 +7,11 @@ from random import Random
 import pytest
 
 from console.model.application import Period
-from console.model.load_tool import ToolDowntime, ToolFailure
+from console.model.load_tool import LoadToolState, ToolDowntime, ToolFailure, ToolPhase
+from console.monitor.impact.impact_text import summarize_impact
 from console.suites.cluster.measurement import measure_fault, revise_stall
-from tests.monitor.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster, summarize
+from console.util.structs import replace
+from tests.monitor.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster, build_stall, fold_rounds, summarize
 from tests.support.impact import measure_impact
 
 from .builders import measure
@@ -28,6 +30,26 @@ def test_bound_covers_the_gap_of_a_tool_that_keeps_crashing(seed: int) -> None:
     outage = measure([*percents, 30, *[100] * 20], downtimes=downtimes).outage
 
     assert outage.at_least_s <= gap_s <= outage.at_most_s + 1e-6 <= gap_s + 1
+
+
+def test_stall_across_a_tool_restart_is_one_period() -> None:
+    """Read probes see the stall while the tool is down. Its remainder must not become a second, shorter stall."""
+    cluster = build_cluster([0] * 17 + [100] * 20)
+    reports = [each for each in cluster.workload.intervals if not FAULT_AT < each.t <= FAULT_AT + 5]
+    downtime = ToolDowntime(FAULT_AT + 0.5, ToolFailure("sysbench crashed"), FAULT_AT + 6)
+    tool = LoadToolState("sysbench", ToolPhase.RUNNING, downtimes=(downtime,))
+    rounds = {t: {} for t in range(1, FAULT_AT + 37)} | build_stall(FAULT_AT + 1, FAULT_AT + 14)
+    cluster = replace(
+        cluster,
+        workload=replace(cluster.workload, intervals=tuple(reports)),
+        load_tool=tool,
+        reads=fold_rounds(rounds).reads,
+    )
+
+    outage = measure_fault(measure_impact(cluster, DURING_FAULT), Period(FAULT_AT, FAULT_AT + 37), 100.0, 1.0).outage
+
+    assert outage == (12, 17)
+    assert summarize_impact(summarize(cluster)) == "clients stalled up to 17s, load tool down 5s"
 
 
 def test_stall_that_later_samples_extend_is_reported_as_in_a_replay() -> None:
