@@ -99,7 +99,7 @@ class ResultHistory(Struct, frozen=True):
 
     @property
     def heading(self) -> str:
-        return f"{self.task.heading}: {self.last.subject}" if self.last.subject else self.task.heading
+        return f"{self.task.heading} of {self.last.subject}" if self.last.subject else self.task.heading
 
     @property
     def scenarios(self) -> list[ScenarioHistory]:

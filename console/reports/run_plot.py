@@ -11,6 +11,7 @@ from console.model.impact_periods import ImpactType
 from console.model.results.checklist import ScenarioChart
 from console.model.results.run_facts import RunFacts
 from console.model.results.run_values import RunEvent
+from console.model.view import ChartMark
 
 from .markup import OwnText
 from .markup import build_element as tag
@@ -30,6 +31,11 @@ _MARK_COLOURS: dict[str, str] = {
     RunEvent.REVERT_STARTED: "#3b82c4",
     RunEvent.RECOVERED: "#2f9e44",
     RunEvent.ABORTED: "#9c5fd4",
+}
+# The label, color and baseline of each mark in a scenario's chart.
+_LABEL_BY_MARK: dict[str, tuple[str, str, int]] = {
+    ChartMark.CLUSTER_RECOVERED: ("cluster back", "#3b82c4", 30),
+    ChartMark.RECOVERED: ("clients back", "#2f9e44", 45),
 }
 _CURVE_COLOUR = "#3b6fd4"
 _GREY = "#7d8590"
@@ -129,10 +135,17 @@ def draw_scenario_chart(chart: ScenarioChart, peers: Sequence[ScenarioChart], *,
         parts.append(draw_band(*span, y=_SCENARIO_BOTTOM_PX + 2, height=5, fill=LEVEL_COLOURS["RED"]))
     if names := sorted({"hung" if each.has_hung else "stalled" for each in outages}):
         keys.append(tag("tspan", f"▬ requests {' or '.join(names)}", dx=10, fill=LEVEL_COLOURS["RED"]))
+    labels = []
+    for t, mark in chart.marks:
+        if mark in _LABEL_BY_MARK:
+            x = f"{place(t - chart.injected_at):.2f}%"
+            label, color, top = _LABEL_BY_MARK[mark]
+            parts.append(tag("line", x1=x, x2=x, y1=top - 9, y2=_SCENARIO_BOTTOM_PX, stroke=color, stroke_dasharray=3))
+            labels.append(tag("text", label, x=x, dx=3, y=top, fill=color, class_="halo"))
     for share in (0, 0.5, 1):
         y = _SCENARIO_BOTTOM_PX - share * height
         parts.append(tag("line", x2="100%", y1=y, y2=y, stroke=_GREY, opacity=0.3))
-        parts.append(tag("text", f"{max_ops * share:,g}", y=y - 3))
+        labels.append(tag("text", f"{max_ops * share:,g}", y=y - 3, class_="halo"))
     for t in range(0, math.ceil(0.95 * end), _choose_tick_seconds(end - start)):
         parts.append(tag("text", f"{t}s", x=f"{place(t):.2f}%", y=_SCENARIO_BOTTOM_PX + 20, text_anchor="middle"))
     title = f"{'Successful requests' if is_app else 'Operations'} per second"
@@ -141,6 +154,7 @@ def draw_scenario_chart(chart: ScenarioChart, peers: Sequence[ScenarioChart], *,
         tag("text", title, y=14),
         *parts,
         _draw_curve(positions, values, max_ops, top_px=_SCENARIO_TOP_PX, height_px=height),
+        *labels,
         tag("text", *keys, y=_SCENARIO_BOTTOM_PX + 36),
         width="100%",
         height=_SCENARIO_BOTTOM_PX + 42,

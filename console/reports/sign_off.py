@@ -17,6 +17,7 @@ from console.model.session.tasks import Task
 from console.model.view import Mode
 from console.util.formatting import format_sentence, format_utc, join_words, pluralize
 from console.util.private_text import hide_directories
+from console.util.structs import replace
 
 from .markup import build_element as tag
 from .result_article import (
@@ -39,6 +40,20 @@ _METHOD = (
     "A scenario passes if service continues or returns as the objective requires."
 )
 _SIMULATED = "ran on a simulated cluster, and says nothing about a real one"
+_TERMS_BY_TASK = {
+    Task.CLUSTER_TEST: (
+        "Recovery is the time from the failure until service is normal and no request hangs. A stall is a time in "
+        "which almost no request completes."
+    ),
+    Task.APP_TEST: (
+        "App lag starts once the cluster has failed over, so an app that stalls only with the cluster has none. "
+        "A stall is a time in which no request completes. A timeout is a request without a response after 10s."
+    ),
+}
+_APPENDIX_NOTE = (
+    "For operators: what each run printed at the time. A fix was tested only if a later run used it. Replace each …/ "
+    "with the directory on your host."
+)
 _UNSEEN_CHANGES = (
     "The console does not see changes to an app's code or config files, or to a proxy that it does not run."
 )
@@ -49,10 +64,13 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
     verdict = histories[0].verdict if len(histories) == 1 else describe_verdict(histories)
     tone = TONES[find_worst(each.status for each in histories)]
     simulated = [each for each in histories if each.last.mode == Mode.SIMULATED]
-    untested = sum(len(each.unselected) + sum(not s.last.status for s in each.scenarios) for each in histories)
+    untested = {name for each in histories for name in _list_untested(each)}
     caveats = (
         f"{'This test' if len(histories) == 1 else 'A test marked as simulated'} {_SIMULATED}." if simulated else "",
-        f"{pluralize(untested, 'other scenario')} did not run; see “Not tested or inconclusive”." if untested else "",
+        *(text for each in histories for text in _summarize_history(each, is_named=len(histories) > 1)),
+        f"{pluralize(len(untested), 'scenario')} did not run in at least one test; see “Not tested”."
+        if untested
+        else "",
         *(text for each in histories for text in each.list_caveats()),
         problem and format_sentence(f"the command did not finish: {problem}"),
     )
@@ -75,6 +93,29 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
     return article
 
 
+def _list_untested(history: ResultHistory) -> list[str]:
+    return [*history.unselected, *(each.name for each in history.scenarios if not each.last.status)]
+
+
+def _summarize_history(history: ResultHistory, *, is_named: bool) -> Iterator[str]:
+    """Yield a sentence or two on what failed, what changed, and what was not repeated after that."""
+    sentences = []
+    if failed := [each.name for each in history.scenarios if each.last.status is CheckStatus.FAIL]:
+        sentences.append(f"{join_words(failed)} failed.")
+    if fixed := [each.name for each in history.scenarios if each.has_turned_to_pass]:
+        labels = list(dict.fromkeys(each.label.lower() for each in history.changes))
+        change = f"a change to the {join_words(labels)}" if labels else "a rerun with no recorded change"
+        sentences.append(f"{join_words(fixed)} failed at first, and passed after {change}.")
+    if earlier := _list_unrepeated(history):
+        sentences.append(f"{join_words(earlier)} did not run again.")
+    if sentences:
+        yield " ".join([f"{history.heading}:", *sentences] if is_named else sentences)
+
+
+def _list_unrepeated(history: ResultHistory) -> list[str]:
+    return [e.name for e in history.scenarios if e.last.status and e.attempts[-1].number < len(history.results)]
+
+
 def _name(history: ResultHistory) -> str:
     return history.heading + (" (simulated)" if history.last.mode == Mode.SIMULATED else "")
 
@@ -94,7 +135,7 @@ def _build_history(history: ResultHistory) -> Iterator[Element | None]:
         facts.append((f"Run {number}" if is_series else "Run", run))
     yield tag("h2", _name(history))
     yield build_section("What was tested", build_facts(tuple(facts)))
-    yield build_section("Results", _build_results(history))
+    yield build_section("Results", _build_results(history), tag("small", _TERMS_BY_TASK[history.task]))
     yield build_section("What changed between the runs", _build_changes(history) if is_series else None)
     yield from (_build_scenario(each, history) for each in history.scenarios if each.last.status)
     unknowns = [tag("li", format_code(text)) for text in _list_unknowns(history)]
@@ -108,11 +149,9 @@ def _build_history(history: ResultHistory) -> Iterator[Element | None]:
 def _build_results(history: ResultHistory) -> Element | None:
     titles = history.count_titles
     rows: list[TableRow] = [
-        (each.name, _build_verdicts(each), *each.list_cells(titles), each.join(lambda row: row.clients))
-        for each in history.scenarios
-        if each.last.status
+        (each.name, _build_verdicts(each), *each.list_cells(titles)) for each in history.scenarios if each.last.status
     ]
-    head = ("scenario", "verdict", history.last.figure_title, *titles, "clients")
+    head = ("scenario", "verdict", history.last.figure_title, *titles)
     return build_table([title.capitalize() for title in head], rows, "changes")
 
 
@@ -157,7 +196,8 @@ def _build_attempt(attempt: Attempt, scenario: ScenarioHistory, *, is_series: bo
     reasons = [] if row.summary is None else [row.summary.reason]
     if row.status is not CheckStatus.PASS and row.summary is not None:
         reasons += [each.why for each in row.summary.advice if each.why not in row.summary.reason]
-    facts = [f"Target: {row.target}." if row.target else "", f"Clients: {row.client_impact}."]
+    labeled = (("Target", row.target), (result.figure_title.capitalize(), row.figure), ("Clients", row.client_impact))
+    facts = [f"{label}: {text}." for label, text in labeled if text]
     facts += [text for text in row.details if not _is_technical(text)]
     return tag(
         "div",
@@ -172,15 +212,12 @@ def _is_technical(detail: str) -> bool:
 
 
 def _list_unknowns(history: ResultHistory) -> Iterator[str]:
-    earlier = []
     for scenario in history.scenarios:
-        number, _, row = scenario.attempts[-1]
+        row = scenario.last
         if row.status in (None, CheckStatus.UNKNOWN):
             reason = "the test ended before it" if row.summary is None else row.summary.reason
             yield f"{scenario.name} {'was inconclusive' if row.status else 'did not run'}: {reason}"
-        elif number < len(history.results):
-            earlier.append(scenario.name)
-    if earlier:
+    if earlier := _list_unrepeated(history):
         yield f"Not repeated in the last run, so later changes could affect them: {join_words(earlier)}."
     assert history.last.summary is not None
     if history.last.summary.data.startswith("not checked"):
@@ -190,21 +227,31 @@ def _list_unknowns(history: ResultHistory) -> Iterator[str]:
 
 def _build_appendix(histories: Sequence[ResultHistory]) -> Iterator[Element | None]:
     sections = []
+    shown_fixes = set[tuple[str, str]]()
     for history in histories:
         for number, result in enumerate(history.results, 1):
             title = _name(history) + (f", run {number}" if len(history.results) > 1 else "")
-            sections.append(build_section(f"{title} ({result.id})", build_table((), _list_advice(result), "facts")))
+            rows = _list_advice(result, shown_fixes)
+            sections.append(build_section(f"{title} ({result.id})", build_table((), rows, "facts")))
     if any(each is not None for each in sections):
         yield tag("h2", "Warnings, fixes and commands")
-        yield tag("p", "For operators. Replace each …/ with the directory on your host.", class_="legend")
+        yield tag("p", _APPENDIX_NOTE, class_="legend")
         yield from sections
 
 
-def _list_advice(result: Checklist) -> Iterator[TableRow]:
+def _list_advice(result: Checklist, shown_fixes: set[tuple[str, str]]) -> Iterator[TableRow]:
+    """Yield a test's warnings and advice. Config lines appear once in the document, so `shown_fixes` is updated."""
     assert result.summary is not None
     yield from ((label, format_code(text)) for label, text in result.facts if text)
     for advice in result.summary.advice:
-        yield from list_advice_rows(advice)
-    yield from (("Next", format_code(step)) for step in result.summary.next_steps)
+        is_repeated = bool(advice.config) and (result.project, advice.config) in shown_fixes
+        shown_fixes.add((result.project, advice.config))
+        if not is_repeated:
+            yield from list_advice_rows(advice)
+        elif advice.commands:
+            yield from list_advice_rows(replace(advice, fix="Apply the same config lines as above.", config=""))
+    steps = (step for step in result.summary.next_steps if "experiment compare" not in step)
+    yield from (("Next", format_code(step)) for step in steps)
     for row in result.ranked_rows:
-        yield from ((row.name, tag("pre", text)) for text in row.details if _is_technical(text))
+        details = [text for text in row.details if _is_technical(text) and not text.startswith("Log: ")]
+        yield from ((row.name, tag("pre", text) if "\n" in text else format_code(text)) for text in details)

@@ -58,7 +58,7 @@ class SqlProxy(Struct, frozen=True, kw_only=True):
     def advise_http_check(self, goal: str) -> Advice:
         if not self.server_lines:
             return Advice(fix=f"{goal} For HAProxy, see docs/cluster-test.md#hung-connections.")
-        fix = f"{goal} In HAProxy, replace all server lines with these, and keep their other options:"
+        fix = f"{goal} In HAProxy, replace all server lines with these, plus any other options of yours:"
         return Advice(fix=fix, config=self.server_lines)
 
 

@@ -99,7 +99,9 @@ def test_document_says_what_changed_and_what_is_unknown() -> None:
 
     in_order = (
         "PASS: 2 of 2 scenarios passed, 1 of them after failing at first",
-        "App test: shop",
+        "tidb-pause failed at first, and passed after a change to the objective and proxy.",
+        "store-kill did not run again.",
+        "App test of shop",
         "tidb-pause FAIL → PASS",
         "Objective, from run 2: Back in 45s. Before: Back in 10s.",
         "Proxy, from run 2: HTTP checks Before: TCP checks",

@@ -35,8 +35,8 @@ def test_tests_that_start_in_the_same_second_keep_both_reports(tmp_path: Path) -
     reports = [ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30) for name in ("east", "west")]
     blank = create_checklist(Task.CLUSTER_TEST, "", "SIMULATED")
     east, west = [finish_test(replace(blank, project=report.project), report, tmp_path)[1] for report in reports]
-    assert "cluster east" in east.read_text()
-    assert "cluster west" in west.read_text()
+    assert "test of east" in east.read_text()
+    assert "test of west" in west.read_text()
 
 
 def test_every_name_with_a_timestamp_is_claimed() -> None:

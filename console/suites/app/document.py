@@ -126,6 +126,7 @@ def _describe_setup(result: ApplicationResult) -> Facts:
         ("App", application.url if application.is_simulated else command),
         ("Driver", _find_driver(result)),
         ("Requests", f"{requests}, up to {PROBES_PER_S} per second"),
+        ("Verify", application.verify and f"`{clean_structure(application.verify)}` checks the app's data"),
         ("Cluster", summarize_topology(result.servers)),
         ("Proxy", "" if result.tables is None else result.proxy.describe()),
     )

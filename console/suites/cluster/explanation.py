@@ -95,7 +95,7 @@ def _describe_impact(evidence: ScenarioEvidence) -> str:
     if evidence.longest_wait_s >= measurement.outage_s + MIN_HUNG_S:
         effects.append(f"waited up to {format_duration(evidence.longest_wait_s)} on some connections")
     if measurement.errors:
-        effects.append(f"got {pluralize(measurement.errors, 'error')}")
+        effects.append(f"got {'at least ' if measurement.tool_down_s else ''}{pluralize(measurement.errors, 'error')}")
     is_unaffected = not effects and not measurement.has_impact
     if not effects:
         effects.append("were briefly slower" if measurement.has_impact else "were unaffected")
