@@ -36,6 +36,10 @@ _HIDDEN_VARIABLES = (
     "DOCKER_CONTEXT",
     "GITHUB_TOKEN",
     "NO_COLOR",
+    "STY",
+    "TERM_PROGRAM",
+    "TMUX",
+    "VTE_VERSION",
 )
 
 

@@ -525,11 +525,19 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     table = [list(head)]
     for row in rows:
         table.append([clean_line(cell, 300) for cell in row])
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    widths = [max(map(_count_cells, column)) for column in zip(*table, strict=True)]
     table[0] = [title.upper() for title in head]
     for cells in table:
-        padded_cells = [cell.ljust(width) for cell, width in zip(cells, widths, strict=True)]
+        padded_cells = [cell + " " * (width - _count_cells(cell)) for cell, width in zip(cells, widths, strict=True)]
         click.echo("  ".join(padded_cells).rstrip())
+
+
+def _count_cells(text: str) -> int:
+    if text.isascii():  # Rich is slow to import.
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
 
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:

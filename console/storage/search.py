@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import re
+import unicodedata
+from collections.abc import Sequence
+from itertools import groupby
 
 from msgspec import Struct
 
@@ -14,6 +16,8 @@ from .database import Database
 from .search_index import (
     ADVICE_INDEX,
     AUDIT_INDEX,
+    CASELESS_COLUMN,
+    CASELESS_RANGES,
     EVENT_INDEX,
     HISTORY_INDEX,
     REPORT_INDEX,
@@ -23,7 +27,8 @@ from .search_index import (
 
 MAX_RESULTS = 20  # per result type
 SNIPPET_WORDS = 14  # the length of a snippet
-_WORD_PATTERN = re.compile(r"[^\W_]+")
+SNIPPET_MARGIN = 60  # characters on either side of the first word
+CASELESS_MARGIN = 20  # the same for scripts whose characters are wide
 _JSON_MARKS = str.maketrans("", "", '"{}[]')  # removed from snippets of JSON columns
 
 
@@ -47,38 +52,80 @@ _SEARCHED_TABLES = (
 )
 
 
+def _find_word_type(character: str) -> str:
+    if not character.isalnum() and not unicodedata.category(character).startswith("M"):
+        return ""
+    return "substring" if any(first <= character <= last for first, last in CASELESS_RANGES) else "prefix"
+
+
 def split_words(text: str) -> tuple[str, ...]:
-    """Split a query into words the way the index does, dropping quotes and operators."""
-    return tuple(_WORD_PATTERN.findall(text))
+    """Split a query into words the way the index does, dropping quotes and operators.
+
+    >>> split_words('"重启tikv1" OR café*')
+    ('重启', 'tikv1', 'OR', 'café')
+    """
+    groups = groupby(unicodedata.normalize("NFC", text), _find_word_type)
+    return tuple("".join(group) for word_type, group in groups if word_type)
 
 
 async def search_texts(db: Database, text: str, limit: int = MAX_RESULTS) -> list[SearchResult]:
-    """Return the records that contain every word of the query as a word prefix. Raises StorageError."""
-    match = " ".join(f'"{w}"*' for w in split_words(text))
-    if not match:
-        return []
+    """Return the records that contain every word of the query. Raises StorageError.
+
+    A word matches the start of a word. In a record with a script without case, such as Chinese, it matches anywhere.
+    """
+    words = split_words(text)
+    prefixes = " ".join(f'"{word}"*' for word in words if _find_word_type(word[0]) == "prefix")
+    substrings = [word for word in words if _find_word_type(word[0]) == "substring"]
+    queries = [(f"{CASELESS_COLUMN}: 1", [word.lower() for word in words])] if words else []
+    if prefixes:
+        queries.append((f"-{CASELESS_COLUMN}: ({prefixes})", substrings))
     results: list[SearchResult] = []
     for place in _SEARCHED_TABLES:
-        results += await _search_table(db, place, match, limit)
+        by_number: dict[int, SearchResult] = {}
+        for match, parts in queries:
+            by_number |= await _search_table(db, place, match, parts, limit)
+        results += [by_number[number] for number in sorted(by_number, reverse=True)[:limit]]
     return results
 
 
-async def _search_table(db: Database, p: _SearchedTable, match: str, limit: int) -> list[SearchResult]:
+async def _search_table(
+    db: Database, p: _SearchedTable, match: str, substrings: Sequence[str], limit: int
+) -> dict[int, SearchResult]:
+    """Return the newest rows that match an FTS5 query and contain the substrings, by row ID."""
     index = p.indexed.index
+    text = " || ' ' || ".join(f"{index}.{column}" for column in p.indexed.columns)
+    snippet = text if substrings else f"snippet({index}, -1, '', '', '…', {SNIPPET_WORDS})"
+    conditions = f" AND instr(lower({text}), ?)" * len(substrings)
     # Sort by row ID, because sorting by rank would read every match before returning the first result.
     sql = (
-        f"SELECT {p.name}, {p.title}, snippet({index}, -1, '', '', '…', {SNIPPET_WORDS}), {p.at}"  # noqa: S608 - names of our own
+        f"SELECT {index}.rowid, {p.name}, {p.title}, {snippet}, {p.at}"  # noqa: S608 - names of our own
         f" FROM {index} JOIN {p.indexed.table} AS t ON t.{p.indexed.number} = {index}.rowid"
-        f" WHERE {index} MATCH ? ORDER BY {index}.rowid DESC LIMIT ?"
+        f" WHERE {index} MATCH ?{conditions} ORDER BY {index}.rowid DESC LIMIT ?"
     )
     try:
-        rows = await db.fetch_rows(sql, (match, limit))
+        rows = await db.fetch_rows(sql, (match, *substrings, limit))
     except StorageError as error:
         if "no such" in str(error):
             raise StorageError(f"{p.where.label} records cannot be searched: no search index ({error})") from error
         raise
     marks = _JSON_MARKS if p.where in (FoundIn.TICKET, FoundIn.AUDIT) else {}
-    return [
-        SearchResult(p.where, str(r[0]), clean_line(r[1], 200), clean_line(r[2].translate(marks), 400), r[3])
-        for r in rows
-    ]
+    results = {}
+    for number, name, title, found, at_wall in rows:
+        shown = found.translate(marks)
+        shown = cut_snippet(shown, substrings[0], CASELESS_MARGIN) if substrings else shown
+        results[number] = SearchResult(p.where, str(name), clean_line(title, 200), clean_line(shown, 400), at_wall)
+    return results
+
+
+def cut_snippet(text: str, word: str, margin: int = SNIPPET_MARGIN) -> str:
+    """Return the text around the first occurrence of the word, or its beginning."""
+    flat = " ".join(text.split())
+    position = max(0, flat.lower().find(word))
+    start = max(0, position - margin)
+    end = position + len(word) + margin
+    snippet = flat[start:end]
+    if start > 0:
+        snippet = "…" + snippet
+    if end < len(flat):
+        snippet += "…"
+    return snippet

@@ -1,18 +1,25 @@
 """The full-text index: one FTS5 table per searchable table, kept up to date by triggers.
 
 The index holds no content of its own, so it can be rebuilt at any time. It is created when the database is opened, if
-it is missing. If SQLite lacks FTS5, there is no index and searches report an error.
+it is missing or outdated. If SQLite lacks FTS5, there is no index and searches report an error.
+
+Chinese, Japanese and Thai have no spaces, so no tokenizer finds their words. The index therefore marks the rows that
+contain any script without case, and `search.py` looks for substrings in those.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
 
 from .transaction import hold_transaction
+
+# The ranges of characters from Hebrew to the scripts of Southeast Asia, and from CJK on.
+CASELESS_RANGES = (("\u0590", "\u1cff"), ("\u2e80", "\U0010ffff"))
+CASELESS_COLUMN = "is_caseless"  # 1 or 0
 
 
 class IndexedTable(Struct, frozen=True):
@@ -21,33 +28,59 @@ class IndexedTable(Struct, frozen=True):
     table: str
     number: str
     columns: tuple[str, ...]
+    json_columns: tuple[str, ...] = ()
 
     @property
     def index(self) -> str:
         """The name of the FTS5 table."""
         return f"search_{self.table}"
 
-    def build_definitions(self) -> Iterator[tuple[str, str]]:
-        """Yield names and definitions of the FTS5 table and its triggers."""
-        column_list = ", ".join(self.columns)
+    @property
+    def view(self) -> str:
+        """The name of the view that has the row IDs and the indexed text."""
+        return f"{self.index}_text"
+
+    def build_definitions(self) -> Iterator[tuple[str, str, str]]:
+        """Yield the types, names and definitions of the view, the FTS5 table and its triggers."""
+        column_list = ", ".join((*self.columns, CASELESS_COLUMN))
+        select = f"SELECT {self._list_values(self.table)} FROM {self.table}"  # noqa: S608 - our names
+        yield "VIEW", self.view, f"CREATE VIEW {self.view} ({self.number}, {column_list}) AS {select}"
         tokens = "tokenize='unicode61 remove_diacritics 2'"
-        content = f"content='{self.table}', content_rowid='{self.number}'"
-        yield self.index, f"CREATE VIRTUAL TABLE {self.index} USING fts5({column_list}, {content}, {tokens})"
+        content = f"content='{self.view}', content_rowid='{self.number}'"
+        yield "TABLE", self.index, f"CREATE VIRTUAL TABLE {self.index} USING fts5({column_list}, {content}, {tokens})"
         into = f"INSERT INTO {self.index}"
-        add = f"{into}(rowid, {column_list}) VALUES ({self._qualify_columns('new')});"
-        drop = f"{into}({self.index}, rowid, {column_list}) VALUES ('delete', {self._qualify_columns('old')});"
+        add = f"{into}(rowid, {column_list}) VALUES ({self._list_values('new')});"
+        drop = f"{into}({self.index}, rowid, {column_list}) VALUES ('delete', {self._list_values('old')});"
         for event, work in (("INSERT", add), ("DELETE", drop), ("UPDATE", f"{drop} {add}")):
             name = f"{self.index}_{event.lower()}"
-            yield name, f"CREATE TRIGGER {name} AFTER {event} ON {self.table} BEGIN {work} END"
+            yield "TRIGGER", name, f"CREATE TRIGGER {name} AFTER {event} ON {self.table} BEGIN {work} END"
 
-    def _qualify_columns(self, row: str) -> str:
-        return ", ".join(f"{row}.{c}" for c in (self.number, *self.columns))
+    def _list_values(self, row: str) -> str:
+        texts = [_unescape(f"{row}.{c}") if c in self.json_columns else f"{row}.{c}" for c in self.columns]
+        ranges = "".join(f"{first}-{last}" for first, last in CASELESS_RANGES)
+        is_caseless = f"({' || '.join(texts)}) GLOB '*[{ranges}]*'"
+        return ", ".join((f"{row}.{self.number}", *texts, is_caseless))
 
 
-TICKET_INDEX = IndexedTable("tickets", "number", ("component", "symptom", "evidence", "diagnosis", "injection", "run"))
+def _unescape(column: str) -> str:
+    """Return SQL that decodes the escapes in JSON text, by dropping its quotes and reading the rest as one string.
+
+    Triggers can use only SQLite's own functions, because other programs write to the database too.
+    """
+    unquoted = rf"""replace(replace(replace({column}, '\\', '\u005c'), '\"', ''), '"', '')"""
+    string = f"""'"' || {unquoted} || '"'"""
+    return rf"iif(instr({column}, '\') AND json_valid({string}), json_extract({string}, '$'), {column})"
+
+
+TICKET_INDEX = IndexedTable(
+    "tickets",
+    "number",
+    ("component", "symptom", "evidence", "diagnosis", "injection", "run"),
+    ("evidence", "diagnosis"),
+)
 HISTORY_INDEX = IndexedTable("ticket_entries", "number", ("who", "what", "text"))
 REPORT_INDEX = IndexedTable("reports", "number", ("experiment", "text"))
-AUDIT_INDEX = IndexedTable("audit", "seq", ("actor", "action", "data"))
+AUDIT_INDEX = IndexedTable("audit", "seq", ("actor", "action", "data"), ("data",))
 EVENT_INDEX = IndexedTable("repository_events", "number", ("repository", "kind", "text", "who"))
 ADVICE_INDEX = IndexedTable("advice", "number", ("question", "text"))
 ALL_INDEXES = (TICKET_INDEX, HISTORY_INDEX, REPORT_INDEX, AUDIT_INDEX, EVENT_INDEX, ADVICE_INDEX)
@@ -61,19 +94,18 @@ def ensure_indexes(connection: sqlite3.Connection) -> None:
     rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
     have = dict(rows.fetchall())
     for indexed_table in ALL_INDEXES:
-        wanted_definitions = dict(indexed_table.build_definitions())
-        if any(have.get(name) != sql for name, sql in wanted_definitions.items()):
+        definitions = list(indexed_table.build_definitions())
+        if any(have.get(name) != sql for _, name, sql in definitions):
             with suppress(sqlite3.OperationalError):
-                _create_index(connection, indexed_table, wanted_definitions)
+                _create_index(connection, indexed_table, definitions)
 
 
 def _create_index(
-    connection: sqlite3.Connection, indexed_table: IndexedTable, wanted_statements: dict[str, str]
+    connection: sqlite3.Connection, indexed_table: IndexedTable, definitions: Sequence[tuple[str, str, str]]
 ) -> None:
     with hold_transaction(connection):
-        for name in reversed(wanted_statements):
-            object_type = "TABLE" if name == indexed_table.index else "TRIGGER"
+        for object_type, name, _ in reversed(definitions):
             connection.execute(f"DROP {object_type} IF EXISTS {name}")
-        for sql in wanted_statements.values():
+        for _, _, sql in definitions:
             connection.execute(sql)
         connection.execute(f"INSERT INTO {indexed_table.index}({indexed_table.index}) VALUES ('rebuild')")  # noqa: S608 - our names

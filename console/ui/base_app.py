@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
@@ -116,12 +117,20 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         text = self.screen.get_selected_text()
         if not text:
             return False
-        from .screen_copies import copy_text
-
-        count = pluralize(text.count("\n") + 1, "line")
-        self.show_notice(f"{count} {copy_text(self, text, self.copied_file)}", "good")
+        self.copy_text(text, pluralize(text.count("\n") + 1, "line"))
         self.screen.clear_selection()
         return True
+
+    def copy_text(self, text: str, subject: str) -> None:
+        """Copy text to the clipboard and to `copied_file`, and then say where `subject`, such as `3 lines`, went."""
+        from .clipboard import deliver_copy
+
+        async def deliver() -> None:
+            message, tone = await asyncio.to_thread(deliver_copy, text, self.copied_file)
+            self.show_notice(f"{subject} {message}", tone)
+
+        self.copy_to_clipboard(text)
+        self.run_worker(deliver())
 
     def switch_theme(self) -> None:
         """Switch to the next theme and save the choice."""

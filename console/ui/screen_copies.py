@@ -1,8 +1,7 @@
-"""Exports screen content: text to the clipboard and a file, screenshots as SVG, and the session summary."""
+"""Exports screen content: screenshots as SVG, and the session summary."""
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -10,22 +9,8 @@ from typing import Any
 from textual.app import App
 
 from console.model.view import View
-from console.util.data_folder import claim_path, make_private_folder, refuse_link
+from console.util.data_folder import claim_path, make_private_folder
 from console.util.secrets import redact_secrets
-
-
-def copy_text(app: App[Any], text: str, file: Path | None) -> str:
-    """Copy text to the clipboard and to `file`, overwriting it. Return a message that says where the text went."""
-    app.copy_to_clipboard(text)
-    if file is None:
-        return "copied to the clipboard (if supported)"
-    try:
-        make_private_folder(file.parent)
-        with open(os.open(refuse_link(file), os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as sink:
-            sink.write(redact_secrets(text) + "\n")
-    except OSError as error:
-        return f"copied to the clipboard (if supported); failed to write the file: {error.strerror or error}"
-    return f"copied to the clipboard and {file}"
 
 
 def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:

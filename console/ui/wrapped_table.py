@@ -20,6 +20,8 @@ LABEL_WIDTH = 10
 COMMAND_STYLE = "info"
 CONFIG_STYLE = "accent"
 _CONTINUATION = " \\"
+_CONFIG_CONTINUATION = " …"
+_CONTINUATION_BY_STYLE = {COMMAND_STYLE: _CONTINUATION, CONFIG_STYLE: _CONFIG_CONTINUATION}
 _BEFORE_OPTION = re.compile(r" (?=--)")
 
 
@@ -89,6 +91,13 @@ def fold_lines(lines: Iterable[Line], columns: int) -> list[Line]:
     return folded
 
 
+def find_continuation(spans: Line) -> str:
+    """Return the mark with which `fold_lines` ended a line that continues, or an empty string."""
+    text, style = spans[-1] if spans else ("", "")
+    mark = _CONTINUATION_BY_STYLE.get(style, "")
+    return mark if text.endswith(mark) else ""
+
+
 def _wrap_command(command: str, columns: int) -> list[str]:
     """Wrap before an option where possible, and mark each line that continues."""
     room = columns - len(_CONTINUATION)
@@ -104,7 +113,7 @@ def _wrap_command(command: str, columns: int) -> list[str]:
 def _wrap_config(text: str, columns: int) -> list[str]:
     """Mark each line that continues, because a config file needs the parts on one line."""
     *rows, last = wrap(text, columns - 2)
-    return [*(f"{row} …" for row in rows), last]
+    return [*(row + _CONFIG_CONTINUATION for row in rows), last]
 
 
 _WRAP_BY_STYLE: dict[str, Callable[[str, int], list[str]]] = {COMMAND_STYLE: _wrap_command, CONFIG_STYLE: _wrap_config}

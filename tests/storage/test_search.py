@@ -52,6 +52,47 @@ async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
     assert await find_names(db, "kill exited") == [("ticket", "T1")]
 
 
+NOTES_AND_QUERIES = [
+    ("重启之后主库切换很快", ["切换", "快", "主库 重启", "重启之后主库切换很快"]),
+    ("重启tikv7之后，订单没有丢失", ["tikv7", "重启tikv7", "订单 TIKV7"]),
+    ("リーダーが切り替わった", ["リーダー", "切り替"]),
+    ("주문이 유실되지 않았다", ["유실"]),
+    ("ไม่มีคำสั่งซื้อสูญหาย", ["สูญหาย"]),
+    ("कोई ऑर्डर नहीं खोया", ["ऑर्डर"]),
+    ("Заказы не потеряны", ["заказ"]),
+    ('C:\\new "café"\nwörld 𠮷野家', ["cafe", "cafe\u0301", "world", "new", "𠮷野"]),
+]
+
+
+@pytest.mark.parametrize(("note", "queries"), NOTES_AND_QUERIES)
+async def test_notes_are_found_in_any_language(db: Database, note: str, queries: list[str]) -> None:
+    await tickets.apply_act(db, "ann", "T1", TicketAct.NOTE, note)
+    await audit.append(db, "ann", "note", {"text": note})
+    for query in queries:
+        found = await search_texts(db, query)
+        assert [(each.where.value, each.name) for each in found] == [("history", "T1"), ("audit", "4")], query
+        assert all("\\u" not in each.snippet for each in found)
+    assert not await search_texts(db, f"{queries[0]} 回滚")
+
+
+async def test_index_of_an_earlier_version_is_rebuilt(db: Database, tmp_path: Path) -> None:
+    await audit.append(db, "ann", "note", {"text": "订单没有丢失 grüße"})
+    await db.close()
+    with closing(sqlite3.connect(tmp_path / DATABASE_FILE)) as connection:
+        connection.executescript(
+            "DROP TABLE search_audit; DROP VIEW search_audit_text;"
+            "CREATE VIRTUAL TABLE search_audit USING fts5(actor, action, data, content='audit', content_rowid='seq',"
+            " tokenize='unicode61 remove_diacritics 2'); INSERT INTO search_audit(search_audit) VALUES ('rebuild')"
+        )
+
+    reopened = await Database.open_in(tmp_path)
+    try:
+        assert await find_names(reopened, "丢失 gruße") == [("audit", "4")]
+        assert (await audit.verify(reopened)).fault is None
+    finally:
+        await reopened.close()
+
+
 async def test_search_result_has_a_snippet(db: Database) -> None:
     (found,) = await search_texts(db, "duplicates")
     assert found.snippet == "The Übertragung was full of duplicates"

@@ -14,7 +14,7 @@ from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.model.exit_codes import ExitCode
 from console.storage.audit_log import audit as log
 from console.storage.audit_log.audit import AuditRow, read_rows
-from console.storage.audit_log.audit_rows import find_related, format_brief, parse_data
+from console.storage.audit_log.audit_rows import find_related, format_brief, format_details, parse_data
 from console.util.formatting import format_utc_second
 from console.util.own_process import describe_operator
 
@@ -76,7 +76,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
         emit_json({**_to_data(selected), "with_it": [_to_data(r) for r in related_rows]})
         return ExitCode.OK
     click.echo(f"{selected.seq}  {format_utc_second(selected.at_wall)}Z  {selected.action}  by {selected.actor}")
-    click.echo(json.dumps(parse_data(selected), indent=2))
+    click.echo(format_details(selected))
     if related_rows:
         click.echo("\nrelated rows:")
         _print_rows(related_rows, as_json=False)

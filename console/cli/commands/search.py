@@ -39,8 +39,8 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
     """Search all stored data for WORDS. Covers tickets and their history, reports, the audit log, repository events,
     past questions and answers, faults and scenarios, newest first.
 
-    All words must match, by prefix. Searched logs are listed on stderr. Exit 1 if nothing matches, 5 if the cluster
-    is unreachable for a log search.
+    All words must match, by prefix, or anywhere in Chinese and other scripts without case. Searched logs are listed on
+    stderr. Exit 1 if nothing matches, 5 if the cluster is unreachable for a log search.
 
     \b
     Examples:

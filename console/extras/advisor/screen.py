@@ -17,6 +17,7 @@ from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.text_listing import TextListing
 from console.util.formatting import pluralize
 from console.util.structs import replace
 
@@ -31,7 +32,7 @@ _STATUS_WORDS = {
 }
 
 
-class AnswerText(Listing):
+class AnswerText(TextListing):
     """Displays the answer and its sources, with the question as the title."""
 
     def __init__(self) -> None:

@@ -16,6 +16,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.text_listing import TextListing
 from console.util.formatting import format_utc_minute
 
 OUTCOME_GLYPHS: dict[TrialOutcome, tuple[str, str]] = {
@@ -79,7 +80,7 @@ class TrialList(Listing):
         return [Row(table.build_header()), *filter_rows(rows, self.filter_text)]
 
 
-class TrialText(Listing):
+class TrialText(TextListing):
     """Shows the evidence, recommended action and symptoms of the selected failure mode."""
 
     def __init__(self) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from functools import cached_property
@@ -15,7 +14,7 @@ from console.model.session.session_api import TrialsApi, UnavailableError
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit
-from console.storage.audit_log.audit_rows import find_related, format_brief, parse_data
+from console.storage.audit_log.audit_rows import find_related, format_brief, format_details, parse_data
 from console.util.formatting import format_utc_second, pluralize
 from console.util.safe_output import clean_line, clean_lines
 
@@ -98,7 +97,7 @@ class AuditReader:
         row = matching_rows[0]
 
         head = f"{format_utc_second(row.at_wall)}Z  {row.action}  by {row.actor}"
-        lines = [head, *json.dumps(parse_data(row), indent=2).split("\n")]
+        lines = [head, *format_details(row).split("\n")]
         related_rows = find_related(row, rows)
         if related_rows:
             lines += ["", "rows of the same request:"]

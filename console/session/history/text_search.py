@@ -10,13 +10,12 @@ from console.faults.platform import load_platform
 from console.model.session.listed_rows import FoundIn, SearchResult
 from console.model.session.session_api import UnavailableError
 from console.storage import Database, StorageError, advice, tickets, watch_news
-from console.storage.search import search_texts, split_words
+from console.storage.search import cut_snippet, search_texts, split_words
 from console.util.formatting import format_utc_second
-from console.util.safe_output import clean_lines
+from console.util.safe_output import clean_lines, clean_structure
 
 from .run_reports import Reports
 
-SNIPPET_MARGIN = 60  # characters on either side of the first word
 LogReader = Callable[[], Awaitable[Mapping[str, Sequence[str]]]]  # returns log lines by component
 MAX_LOG_LINES = 20  # maximum number of log matches
 _MAX_LINE_LENGTH = 1000
@@ -51,26 +50,12 @@ def search_manual(question: str) -> list[SearchResult]:
     for (where, name), (title, text) in load_texts().items():
         text_words = [word.lower() for word in split_words(f"{name} {title} {text}")]
         if question_words and all(_has_prefix(text_words, word) for word in question_words):
-            results.append(SearchResult(where, name, title, _cut_snippet(text, question_words[0])))
+            results.append(SearchResult(where, name, title, cut_snippet(text, question_words[0])))
     return results
 
 
 def _has_prefix(words: Sequence[str], prefix: str) -> bool:
     return any(word.startswith(prefix) for word in words)
-
-
-def _cut_snippet(text: str, word: str) -> str:
-    """Return the text around the first occurrence of the word, or its beginning."""
-    flat = " ".join(text.split())
-    position = max(0, flat.lower().find(word))
-    start = max(0, position - SNIPPET_MARGIN)
-    end = position + len(word) + SNIPPET_MARGIN
-    snippet = flat[start:end]
-    if start > 0:
-        snippet = "…" + snippet
-    if end < len(flat):
-        snippet += "…"
-    return snippet
 
 
 async def read_no_logs() -> Mapping[str, Sequence[str]]:
@@ -185,7 +170,8 @@ class TextSearch:
     async def _format_audit_row(self, db: Database, number: int) -> tuple[str, ...]:
         try:
             rows = await db.fetch_rows("SELECT data FROM audit WHERE seq = ?", (number,))
-            data = json.dumps(json.loads(rows[0]["data"]), indent=2) if rows else "it no longer exists"
+            fields = clean_structure(json.loads(rows[0]["data"])) if rows else None
+            data = json.dumps(fields, indent=2, ensure_ascii=False) if rows else "it no longer exists"
         except (StorageError, ValueError) as error:
             data = str(error)
         return clean_lines(data.splitlines(), _MAX_LINE_LENGTH)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 
 from console.storage.database import Database
+from console.util.safe_output import clean_structure
 
 from . import audit
 from .audit import AuditRow
@@ -103,7 +104,13 @@ def parse_data(row: AuditRow) -> dict[str, Any]:
 
 def format_brief(row: AuditRow) -> str:
     """Return the row's data on one line, without the login."""
-    return json.dumps({k: v for k, v in parse_data(row).items() if k != "login"}, separators=(",", ":"))
+    data = clean_structure({key: value for key, value in parse_data(row).items() if key != "login"})
+    return json.dumps(data, separators=(",", ":"), ensure_ascii=False)
+
+
+def format_details(row: AuditRow) -> str:
+    """Return the row's data as indented JSON, with readable text instead of escapes."""
+    return json.dumps(clean_structure(parse_data(row)), indent=2, ensure_ascii=False)
 
 
 def find_related(row: AuditRow, rows: Iterable[AuditRow]) -> list[AuditRow]:

@@ -26,6 +26,8 @@ from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.status_labels import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Row, dim_line
+from console.ui.widgets.text_listing import TextListing
+from console.ui.wrapped_table import COMMAND_STYLE, draw_labeled, fold_lines
 from console.util.formatting import format_sentence
 from console.util.safe_output import clean_block
 from console.util.structs import replace
@@ -79,7 +81,7 @@ class _RunState(NamedTuple):
     has_text: bool
 
 
-class DiagnosisView(Pane):
+class DiagnosisView(Pane, TextListing):
     """Shows the rule-based and model diagnoses of the current incident."""
 
     number = 5
@@ -123,13 +125,10 @@ class DiagnosisView(Pane):
 
     def action_copy(self) -> None:
         """Copy the recommended commands. The console never runs them itself."""
-        from console.ui.screen_copies import copy_text
-
         diagnosis = find_open_diagnosis(self.view)
         commands = diagnosis.commands if diagnosis is not None and not diagnosis.is_over else ()
         if commands:
-            message = copy_text(self.app, "\n".join(commands), cast(BaseApp, self.app).copied_file)
-            self.post_message(Notice(message, "good"))
+            cast(BaseApp, self.app).copy_text("\n".join(commands), "commands")
         else:
             self.post_message(Notice("no commands to copy", "info"))
 
@@ -408,7 +407,8 @@ def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
     """Return the repair commands and their risks, unless the cause has ended."""
     if diagnosis.is_over:
         return []
-    rows = _wrap_list("Commands", diagnosis.commands, columns, "info")
+    commands = [line((command, COMMAND_STYLE)) for command in diagnosis.commands]
+    rows = fold_lines(draw_labeled("Commands", commands, LABEL_WIDTH), columns)
     if diagnosis.commands:
         rows.append(line(" " * LABEL_WIDTH, ("never run automatically; ", "dim"), ("c", "key"), (" copy", "dim")))
     suggestions = [f"suggested (unverified): {command}" for command in diagnosis.suggested]

@@ -12,6 +12,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.text_listing import TextListing
 from console.util.formatting import format_utc, pluralize
 
 from .kinds import LoadedScreen
@@ -63,7 +64,7 @@ class AuditList(Listing):
         return [Row(table.build_header()), *rows] if rows else [Row(line(("no row matches the filter", "dim")))]
 
 
-class AuditRowText(Listing):
+class AuditRowText(TextListing):
     def __init__(self) -> None:
         super().__init__(id="audit-row")
         self.row_id = ""

@@ -12,12 +12,13 @@ from console.ui.screen_copies import save_card
 from console.ui.styled_text import Line, line
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Row, ViewListing
+from console.ui.widgets.text_listing import TextListing
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen
 
 
-class CardText(ViewListing):
+class CardText(ViewListing, TextListing):
     """Shows the session summary. The chart fills the remaining rows."""
 
     def build_heading(self) -> Line:

@@ -29,7 +29,8 @@ from console.ui.table import Column, fit_grid
 from console.ui.themes import BORDERS_BY_THEME, find_style_sheets
 from console.ui.widgets.board import Board
 from console.ui.widgets.chart import draw_sparkline
-from console.ui.widgets.listing import draw_frame, is_match
+from console.ui.widgets.frame import draw_frame
+from console.ui.widgets.listing import is_match
 from console.ui.widgets.log_listing import LogEntry, LogListing
 
 from .base import ConsoleScreen

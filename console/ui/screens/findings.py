@@ -14,7 +14,8 @@ from console.model.vocabulary import Symptom
 from console.monitor.impact.impact_text import label_period
 from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Row
+from console.ui.widgets.text_listing import TextListing
 from console.util.formatting import format_utc_second
 
 MAX_SAME_END_S = 1.0  # a finding that outlasts its incident by less ended with it
@@ -55,7 +56,7 @@ def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
     return wrap_after(head, text, max(10, columns - measure_width(head)))
 
 
-class Findings(Listing):
+class Findings(TextListing):
     """Shows an incident's findings from all sources, and its ticket."""
 
     def __init__(self) -> None:

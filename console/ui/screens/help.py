@@ -10,7 +10,8 @@ from textual.app import ComposeResult
 
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, list_command_keys, list_keys
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap, wrap_after
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Row
+from console.ui.widgets.text_listing import TextListing
 
 from .base import ConsoleScreen
 
@@ -180,7 +181,7 @@ def _draw_tasks(entries: Sequence[_CommonEntry], columns: int, gap: Sequence[Lin
     return lines
 
 
-class HelpList(Listing):
+class HelpList(TextListing):
     """Shows either the common keys or all keys."""
 
     def __init__(self, scopes: tuple[Where, ...], help_keys: HelpKeys) -> None:

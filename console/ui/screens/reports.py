@@ -25,6 +25,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.text_listing import TextListing
 from console.ui.wrapped_table import draw_table
 from console.util.formatting import format_utc_minute, pluralize
 
@@ -159,7 +160,7 @@ class ReportList(Listing):
         self.post_message(self.MarkRequested(self.cursor))
 
 
-class ReportText(Listing):
+class ReportText(TextListing):
     """Shows a report or a comparison of two runs."""
 
     def __init__(self) -> None:

@@ -24,12 +24,12 @@ from console.ui.results.result_lines import (
     stack,
 )
 from console.ui.results.result_table import choose_row_style, draw_rows
-from console.ui.screen_copies import copy_text
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets
-from console.ui.widgets.listing import Listing, Row
+from console.ui.widgets.listing import Row
+from console.ui.widgets.text_listing import TextListing
 from console.ui.wrapped_table import fold_lines
-from console.util.formatting import format_utc_minute
+from console.util.formatting import format_utc_minute, pluralize
 from console.util.structs import replace
 
 from .base import ConsoleScreen
@@ -59,7 +59,7 @@ class TestedChart(ThroughputChart, can_focus=False):
         return super().build_footer() if check is None else describe_check(check, self.body_width - 2)[0]
 
 
-class ResultPages(Listing):
+class ResultPages(TextListing):
     """Shows the summary, or the row that `page` names. A long table scrolls on its own, so the advice stays visible."""
 
     def __init__(self, checklist: Checklist, page: str) -> None:
@@ -255,6 +255,5 @@ class ResultsScreen(ConsoleScreen):
         self._show_page(self._pages.cursor)
 
     def action_copy(self) -> None:
-        self.console.show_notice(
-            copy_text(self.app, "\n".join(self._list_commands()), self.console.copied_file), "good"
-        )
+        commands = self._list_commands()
+        self.console.copy_text("\n".join(commands), pluralize(len(commands), "command"))

@@ -13,6 +13,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.ui.widgets.text_listing import TextListing
 from console.util.formatting import format_utc_minute, pluralize
 from console.util.structs import replace
 
@@ -75,7 +76,7 @@ class FoundList(Listing):
         return [Row(table.build_header()), *filter_rows(rows, self.filter_text)]
 
 
-class FoundText(Listing):
+class FoundText(TextListing):
     """Shows the full text of the selected result."""
 
     def __init__(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from textual import events
 from textual.reactive import reactive
 
 from console.model.consistency import CheckPhase, CheckState, Verdict, format_counts
@@ -73,6 +74,16 @@ class Footer(Board):
     def rebuild(self) -> None:
         dialog_line = line(" ", *self._dialog, " ") if self._dialog else EMPTY_LINE
         self.paint([(*dialog_line, *compose_footer(self._keys, self.size.width - measure_width(dialog_line)))])
+
+    def on_click(self, event: events.Click) -> None:
+        """Press the key of the hint under the pointer. A hint is a key and the label that follows it."""
+        names = {"esc": "escape", "enter": "enter", "tab": "tab"} if self._dialog else {}
+        names |= {key.first_key: key.keys.split(",")[0] for key, enabled in self._keys if enabled}
+        spans = self._rows[0] if self._rows else EMPTY_LINE
+        for index, (text, style) in enumerate(spans):
+            start = measure_width(spans[:index])
+            if style == "key" and text in names and start <= event.x < measure_width(spans[: index + 2]):
+                self.app.simulate_key(names[text])
 
 
 class NoticeBar(Board):

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -15,79 +14,15 @@ from textual.reactive import reactive
 from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
-from console.ui.styled_text import EMPTY_LINE, Line, Span, get_plain_text, line, measure_width, pad
-from console.ui.themes import BORDERS_BY_THEME, Border
+from console.ui.styled_text import EMPTY_LINE, Line, get_plain_text, line, pad
+from console.ui.themes import BORDERS_BY_THEME
 
 from .board import Board
+from .frame import draw_frame, find_thumb_rows
 
 WHEEL_ROWS = 3  # Rows scrolled per mouse wheel step.
+MIN_PINNED_HEIGHT = 3  # A shorter list has no room to keep its column titles in view.
 _STYLES_KEPT_WHEN_STALE = ("faint", "selected")
-
-
-def draw_frame(
-    body: Sequence[Line],
-    size: tuple[int, int],
-    frame: Border,
-    style: str,
-    title: Line = EMPTY_LINE,
-    right: Line = EMPTY_LINE,
-    foot: Line = EMPTY_LINE,
-    thumb: range = range(0),
-) -> list[Line]:
-    """Draw a border of `size` (columns, rows) around the body.
-
-    Args:
-        right: The text at the right end of the top border.
-        foot: The text at the right end of the bottom border.
-        thumb: The row range of the scrollbar thumb.
-    """
-    columns, height = size
-    wall: Span = (frame.vertical, style)
-    lines = [_draw_edge(title, right, columns, (frame.top_left, frame.horizontal, frame.top_right), style)]
-    for y in range(height - 2):
-        row = body[y] if y < len(body) else EMPTY_LINE
-        lines.append((wall, *pad(row, columns - 2), ("┃" if y in thumb else frame.vertical, style)))
-    lines.append(
-        _draw_edge(EMPTY_LINE, foot, columns, (frame.bottom_left, frame.horizontal, frame.bottom_right), style)
-    )
-    return lines
-
-
-def find_thumb_rows(first: int, shown: int, total: int) -> range:
-    """Return the row range of the scrollbar thumb, which is empty if all rows are visible."""
-    if total <= shown or shown < 2:
-        return range(0)
-    length = max(1, shown * shown // total)
-    start = round(first / (total - shown) * (shown - length))
-    return range(start, start + length)
-
-
-@lru_cache(maxsize=64)
-def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, str], style: str) -> Line:
-    """Draw a horizontal border with a title on the left and as many whole spans as fit on the right."""
-    start, fill, end = glyphs
-    room = columns - 4
-    if measure_width(left) > room - 3:
-        left = pad(left, room - 3)
-    right = _fit_spans(right, room - measure_width(left) - (4 if left else 2))
-    head: Line = ((start + fill, style),)
-    if left:
-        head = (*head, (" ", "t"), *left, (" ", "t"))
-    tail: Line = ((fill + end, style),)
-    if right:
-        tail = ((" ", "t"), *right, (" ", "t"), *tail)
-    gap = columns - measure_width(head) - measure_width(tail)
-    return (*head, (fill * max(0, gap), style), *tail)
-
-
-def _fit_spans(spans: Line, room: int) -> Line:
-    """Return the leading spans that fit without truncation."""
-    kept: list[Span] = []
-    for item in spans:
-        if measure_width((*kept, item)) > room:
-            break
-        kept.append(item)
-    return tuple(kept)
 
 
 def dim_line(spans: Line) -> Line:
@@ -109,6 +44,12 @@ class Row(Struct, frozen=True):
     def drawn(self) -> Line:
         """The line to display."""
         return self.line if self.draw is None else self.draw()
+
+    @property
+    def is_header(self) -> bool:
+        """Whether the row has only column titles, as `Grid.build_header` draws them."""
+        styles = [style for text, style in self.line if text.strip()]
+        return not self.key and len(styles) > 1 and set(styles) == {"head"}
 
 
 def is_match(filter_text: str, text: str) -> bool:
@@ -179,6 +120,7 @@ class Listing(Board, can_focus=True):
         self.new_rows = 0  # Rows appended while following is paused.
         self.filter_text = ""
         self._all_rows: list[Row] = []
+        self._thumb_grip = 0  # The row of the scrollbar thumb by which it is being dragged.
         self._drawn_state: _DrawnState | None = None
         self._drawn_lines: list[Line] | None = None  # The lines that were painted for `_drawn_state`.
 
@@ -254,6 +196,9 @@ class Listing(Board, can_focus=True):
             self._scroll_to_row(cursor_index, self._list_selectable_indexes())
 
         shown_lines = [row.drawn for row in self._all_rows[self.first_row : self.first_row + height]]
+        if header := self._find_header(self.first_row):
+            shown_lines[0] = header
+            cursor_index = None if cursor_index == self.first_row else cursor_index
         stale_note = self.build_stale_note()
         if stale_note:
             shown_lines = [dim_line(each) for each in shown_lines]
@@ -275,6 +220,14 @@ class Listing(Board, can_focus=True):
         self._paint_state(state)
         self._drawn_lines = self._rows
         self._drawn_state = state
+
+    def _find_header(self, first_row: int) -> Line:
+        """Return the column titles that cover this row if it is at the top, because they have scrolled away."""
+        if self.body_height >= MIN_PINNED_HEIGHT and 0 < first_row < len(self._all_rows):
+            for row in reversed(self._all_rows[: first_row + 1]):
+                if not row.key and (row.is_header or not (row.line or row.draw)):  # An empty row ends a table.
+                    return EMPTY_LINE if row is self._all_rows[first_row] else row.line
+        return EMPTY_LINE
 
     def _may_hide_cursor(self, widget_height: int) -> bool:
         """Return whether a change in height or row count may have pushed a visible selection out of view."""
@@ -360,8 +313,8 @@ class Listing(Board, can_focus=True):
 
     def _bring_into_sight(self, row: int) -> None:
         """Scroll the minimum distance needed to show a row."""
-        if row < self.first_row:
-            self.first_row = row
+        if row <= self.first_row:
+            self.first_row = row - bool(self._find_header(row))
         elif row >= self.first_row + self.body_height:
             self.first_row = row - self.body_height + 1
 
@@ -428,16 +381,41 @@ class Listing(Board, can_focus=True):
         event.stop()
         self.scroll_rows(WHEEL_ROWS)
 
+    def on_mouse_down(self, event: events.MouseDown) -> None:
+        """Start dragging the scrollbar. A press beside its thumb moves the thumb there first."""
+        if thumb := self._find_thumb(event):
+            self._thumb_grip = thumb.index(event.y - 1) if event.y - 1 in thumb else len(thumb) // 2
+            self.screen.clear_selection()
+            self.capture_mouse()
+            if event.y - 1 not in thumb:
+                self.on_mouse_move(event)
+
+    def on_mouse_move(self, event: events.MouseEvent) -> None:
+        if self.app.mouse_captured is self:
+            hidden_count = len(self._all_rows) - self.body_height
+            travel = self.body_height - len(find_thumb_rows(0, self.body_height, len(self._all_rows)))
+            self.scroll_rows(round((event.y - 1 - self._thumb_grip) * hidden_count / max(1, travel)) - self.first_row)
+
+    def on_mouse_up(self) -> None:
+        self.release_mouse()
+
+    def _find_thumb(self, event: events.MouseEvent) -> range:
+        """Return the rows of the scrollbar thumb if the pointer is on the scrollbar, or else an empty range."""
+        is_on_scrollbar = event.x == self.size.width - 1 and 0 < event.y <= self.body_height
+        return find_thumb_rows(self.first_row, self.body_height, len(self._all_rows)) if is_on_scrollbar else range(0)
+
     def on_click(self, event: events.Click) -> None:
-        if not self.drawable or not 0 < event.y <= self.body_height:
+        first_y = 2 if self._find_header(self.first_row) else 1
+        if not self.drawable or not first_y <= event.y <= self.body_height or self._find_thumb(event):
             return
         index = self.first_row + event.y - 1
-        if not 0 <= index < len(self._all_rows):
+        if not 0 <= index < len(self._all_rows) or self.text_selection is not None:  # A drag also ends with a click.
             return
         key = self._all_rows[index].key
         if not key:
             return
 
+        event.prevent_default()  # A double click would also select all text.
         is_same_row = key == self.cursor
         self.cursor = key
         self.redraw_for_cursor()

@@ -1,18 +1,12 @@
-"""The base class for log views, whose wrapped lines can be selected with the keyboard or mouse and copied.
-
-The selection is Textual's own `Screen.selections`, which mouse drags also set. In its offsets, y is the row index in
-the whole list and x is the character index in the row.
-"""
+"""The base class for log views, whose wrapped entries can also be selected with the keyboard."""
 
 from __future__ import annotations
 
 from typing import NamedTuple, cast
 
 from msgspec import Struct
-from rich.segment import Segment
-from textual.geometry import Offset, Region
+from textual.geometry import Offset
 from textual.selection import Selection
-from textual.strip import Strip
 
 from console.ui.base_app import BaseApp
 from console.ui.messages import Notice
@@ -20,19 +14,15 @@ from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
     clean_text,
-    count_cells,
     get_plain_text,
     line,
     measure_width,
     pad,
     wrap,
 )
-from console.ui.terminal.image import Piece
 
-from .listing import Listing, Row
-
-MAX_COLUMN = 1_000_000  # Past the end of any row.
-TEXT_COLUMN = 2  # The column where row text starts, after the border and the selection marker.
+from .listing import Row
+from .text_listing import MAX_COLUMN, TextListing
 
 
 class LogEntry(Struct, frozen=True):
@@ -65,10 +55,9 @@ def _build_first_line(entry: LogEntry, text: str) -> Line:
     return line(*entry.head, (text, entry.style))
 
 
-class LogListing(Listing):
+class LogListing(TextListing):
     """An auto-scrolling log view. Subclasses implement `build_entries`, and `describe_empty` for the empty state."""
 
-    ALLOW_SELECT = True
     follows_end = True
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
@@ -77,7 +66,6 @@ class LogListing(Listing):
         self._origins: list[_RowOrigin] = []
         self._anchor: int | None = None  # The entry where the keyboard selection started.
         self._moving_end = 0  # The entry at the movable end of the keyboard selection.
-        self._should_resume = False  # Whether to resume following when the selection is cleared.
 
     def build_entries(self) -> list[LogEntry]:
         """Return all entries, oldest first."""
@@ -167,44 +155,6 @@ class LogListing(Listing):
         return origin.entry, origin.begin + max(0, min(length, offset.x - origin.indent))
 
     def selection_updated(self, selection: Selection | None) -> None:
-        """Pause auto-scrolling while text is selected."""
         if selection is None:
             self._anchor = None
-            if self._should_resume:
-                self._should_resume = False
-                self.set_follow(follow=True)
-        elif self.follow:
-            self._should_resume = True
-            self.set_follow(follow=False)
-        self.redraw()
-        self.refresh()
-
-    def render_piece(self, region: Region) -> Piece:
-        """Render a single-row region, including the selection highlight."""
-        return region.y, region.x, self.render_lines(region)[0]
-
-    def render_line(self, y: int) -> Strip:
-        """Render a row with offsets for mouse selection, and highlight its selected part."""
-        strip = super().render_line(y)
-        row = self.first_row + y - 1
-        if y < 1:  # The top and bottom borders map to the start and end of the visible text.
-            return strip.apply_offsets(-MAX_COLUMN, row + 1)
-        if y > self.body_height:
-            return strip.apply_offsets(MAX_COLUMN, row - 1)
-        selection = self.text_selection
-        marked_span = selection.get_span(row) if selection is not None and row < len(self._origins) else None
-        if marked_span is not None:
-            strip = self._highlight_selection(strip, get_plain_text(self._all_rows[row].line), *marked_span)
-        return strip.apply_offsets(-TEXT_COLUMN, row)
-
-    def _highlight_selection(self, strip: Strip, text: str, start: int, end: int) -> Strip:
-        """Highlight the characters of a row's text from `start` to `end`. An `end` of -1 is the end of the row."""
-        if end == -1:
-            end = len(text)
-        start_cell = TEXT_COLUMN + count_cells(text[: max(0, start)])
-        end_cell = TEXT_COLUMN + count_cells(text[: max(0, end)])
-        if start_cell >= end_cell:
-            return strip
-        before, inside, after = strip.divide([start_cell, end_cell, strip.cell_length])
-        style = self._filter_style(self._get_text_style("cursor"))
-        return Strip.join([before, Strip(Segment.apply_style(inside, post_style=style)), after])
+        super().selection_updated(selection)
