@@ -9,6 +9,7 @@ from functools import partial
 
 from console.model.fault import (
     ASKED_FOR,
+    CONSOLE_EXITED,
     DETACHED_OWNER,
     Injection,
     InjectionRequest,
@@ -306,7 +307,7 @@ class Actor(LabControl):
     async def detach(self) -> None:
         """Hand the live injections over to the watchdog, which reverts them when they expire. Raises StorageError."""
         for injection in self.live:
-            self.registry.put(await self.journal.hand_over(injection, DETACHED_OWNER, "its console exited"))
+            self.registry.put(await self.journal.hand_over(injection, DETACHED_OWNER, CONSOLE_EXITED))
         await self.record_action("detach", ids=[i.id for i in self.live])
 
     async def replace_watchdog(self) -> None:

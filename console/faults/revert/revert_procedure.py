@@ -12,7 +12,6 @@ until then.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
 from typing import Any
@@ -22,7 +21,6 @@ from msgspec import Struct
 from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.cross_platform.builtin_load import find_kind
 from console.faults.cross_platform.log_limit import (
-    LOG_LIMIT,
     SNAPSHOT_WAIT_S,
     describe_snapshots,
     restore_log_limit,
@@ -42,19 +40,20 @@ from console.faults.lab import Lab, read_loop_time
 from console.faults.other_users.marker_evidence import is_up
 from console.faults.other_users.markers import release_markers
 from console.faults.pd.admin import build_identity, expect_cluster
-from console.faults.pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
+from console.faults.pd.down_time import restore_down_time, verify_down_time
 from console.faults.pd.slow_store_eviction import describe_eviction, release_store
 from console.faults.scratch.record import lock_lab
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.journal import ConcurrentUpdateError, InjectionChanges, Journal
-from console.storage.leases import read_boot_clock, read_boot_id
+from console.storage.leases import read_boot_clock
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.util.revert_priority import prioritize_revert
 from console.util.structs import replace
 
 from .next_step import PERIOD_S
+from .result_recorder import ResultRecorder, extend_pending, get_pending_seconds, is_instance_removed
 
 MAX_ATTEMPTS = 3  # for a revert that fails with a non-retryable error
 MAX_PAUSE_S = 2.0
@@ -62,17 +61,10 @@ UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, including all ret
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat can take 10s, and PD's state update slightly longer
 STABLE_S = 2.0  # how long a target must stay healthy; a target that starts and crashes again is PARTIAL
 NOT_BEGUN_REASON = "it never started, so nothing was changed"
-UNDO_ACCEPTED = "the platform accepted the undo"  # Any passed check in the journal implies this one.
 FORGOTTEN_DETAIL = "it was forgotten, so it may still be active"
 REVERTED_ELSEWHERE = "another process reverted it"
 Progress = Callable[[Revert], None]
 UndoneListener = Callable[[Injection], None]  # called after the undo, and before its verification
-_OUTCOME_BY_EVENT = {  # outcomes of the events that leave a revert incomplete
-    InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
-    InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
-    InjectionEvent.REVERT_FAILED: Outcome.FAILED,
-    InjectionEvent.REVERT_POSTPONED: Outcome.FAILED,
-}
 
 
 class RevertPace(Struct, frozen=True):
@@ -99,7 +91,7 @@ async def request_revert(journal: Journal, injection: Injection, reason: str) ->
     if injection.state is InjectionState.REVERTING or injection.state.undone:
         return injection
     try:
-        changes: InjectionChanges = {"verified": (), **_extend_pending(injection)}
+        changes: InjectionChanges = {"verified": (), **extend_pending(injection)}
         return await journal.transition(injection, InjectionEvent.REVERT_BEGAN, reason, **changes)
     except ConcurrentUpdateError:  # Another process has ended it.
         return injection
@@ -109,13 +101,6 @@ async def withdraw(journal: Journal, injection: Injection, note: str) -> Injecti
     """End an injection that never started. The write of its marker may still be on its way. Raises StorageError."""
     until = read_boot_clock() + MAX_PENDING_CALL_S
     return await journal.transition(injection, InjectionEvent.WITHDRAWN, note, pending_until_boot=until)
-
-
-def _extend_pending(injection: Injection) -> InjectionChanges:
-    """Restart the wait for an unanswered call. A cut link may have held it so far, and TCP delivers it afterward."""
-    if not injection.pending_until_boot or injection.boot != read_boot_id():
-        return {}
-    return {"pending_until_boot": max(injection.pending_until_boot, read_boot_clock() + MAX_PENDING_CALL_S)}
 
 
 async def revert_one(
@@ -134,7 +119,7 @@ async def revert_one(
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
-    recorder = _ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
+    recorder = ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
     recorder.is_retry = not reason
     if journal.untrusted:
         return recorder.build_result(Outcome.FAILED, journal.untrusted)
@@ -220,141 +205,8 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
     return reason
 
 
-def get_pending_seconds(injection: Injection) -> float:
-    """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
-    return injection.get_pending_seconds(read_boot_id(), read_boot_clock())
-
-
-def _describe_risk(remaining_s: float) -> str:
-    """Return why an unanswered inject call keeps its injection live, as a relative clause."""
-    if remaining_s > 0:
-        return f"which may still take effect: monitoring for another {math.ceil(remaining_s)}s"
-    return "which may have taken effect during the revert: the revert will be retried"
-
-
-def _has_grace_period(injection: Injection) -> bool:
-    parameters = injection.undo.get("params")
-    return isinstance(parameters, dict) and bool(parameters.get("grace"))
-
-
-class _ResultRecorder:
-    """Writes the start and result of one revert to the journal, and builds the `Revert` for the caller."""
-
-    def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
-        self.lab = lab
-        self.injection = injection  # as last read from or written to the journal
-        self.undo = read_undo(injection)  # one copy, because an undo can add evidence for the verification
-        self._journal = journal
-        self._reason = reason
-        self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
-        self._began = read_loop_time()
-        self.is_retry = False
-        self.is_undone = False  # The platform has accepted the undo.
-        if not injection.state.live:  # Only its marker was pending.
-            self.injection = replace(injection, pending_until_boot=0.0)
-        elif injection.state is InjectionState.APPLYING:  # Nobody has checked the link since the call.
-            self.extend_pending_call()
-        self._was_call_pending = get_pending_seconds(self.injection) > 0
-
-    @property
-    def skips_undo(self) -> bool:
-        return self.is_retry and self.injection.is_undo_accepted and not self.injection.state.undone
-
-    async def reload_injection(self) -> Injection:
-        """Read the injection from the journal again, and return it. Raises StorageError."""
-        self.injection = await self._journal.get(self.injection.id) or self.injection
-        return self.injection
-
-    async def raise_if_ended(self) -> None:
-        """Raise ConcurrentUpdateError if another process has ended the injection. Its target may have a new fault."""
-        try:
-            stored = await self._journal.get(self.injection.id)
-        except StorageError:
-            return
-        if stored is not None and self.injection.state.live and not stored.state.live:
-            raise ConcurrentUpdateError(f"injection {stored.id} has ended")
-
-    async def record_start(self) -> None:
-        """Write the start of the revert to the journal. Raises ConcurrentUpdateError."""
-        if self.is_retry and self.injection.state.stuck:
-            return
-        # An empty note keeps the stored one, which says why the last attempt failed.
-        note = "" if self.injection.state is InjectionState.REVERTING else self._reason
-        verified = self.injection.verified if self.skips_undo else ()
-        try:
-            self.injection = await self._journal.transition(
-                self.injection, InjectionEvent.REVERT_BEGAN, note, verified=verified
-            )
-        except ConcurrentUpdateError:
-            raise
-        except StorageError:
-            return  # the revert proceeds even if the journal is not writable
-
-    def note_side_effect(self, description: str) -> None:
-        """Include a side effect that outlasts the revert in the result."""
-        self._remains = description
-
-    async def record(self, event: InjectionEvent, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
-        """Write the result to the journal. Raises ConcurrentUpdateError.
-
-        While the inject call is pending, the journal gets a substitute for `event` that keeps the injection live:
-        RECOVERED_EARLY after a success, or else REVERT_POSTPONED. The returned outcome is that of `event`, unless
-        the call may be shutting the server down.
-        """
-        outcome = _OUTCOME_BY_EVENT.get(event, Outcome.COMPLETE)
-        detail = "; ".join(filter(None, (detail, self._remains)))
-        if event is InjectionEvent.REVERT_POSTPONED:
-            self.extend_pending_call()
-        remaining_s = get_pending_seconds(self.injection)
-        is_final = event is not InjectionEvent.REVERT_POSTPONED
-        journal_event = event
-        may_interfere = remaining_s > 0 or (self._was_call_pending and outcome is not Outcome.COMPLETE)
-        if is_final and may_interfere and not await is_instance_removed(self.lab, self.injection):
-            # A delayed inject call may have caused a check to fail, or may still reapply the fault. Keep the injection
-            # live until that is no longer possible.
-            is_complete = outcome is Outcome.COMPLETE
-            journal_event = InjectionEvent.RECOVERED_EARLY if is_complete else InjectionEvent.REVERT_POSTPONED
-            detail += f"; {self.lab.controller} never responded to the inject request, {_describe_risk(remaining_s)}"
-            if is_complete and _has_grace_period(self.injection):
-                outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
-
-        journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
-        if self.is_retry and self.injection.state.stuck and not is_final:
-            return self.build_result(outcome, detail, verified_checks)
-        pending_until = self.injection.pending_until_boot
-        stored_checks = verified_checks or ((UNDO_ACCEPTED,) if self.is_undone and journal_event.after.live else ())
-        if not journal_event.after.live:  # The marker goes first, so that a crash cannot leave it behind.
-            pending_until = 0.0 if await release_markers(self.lab, [self.injection.id]) else read_boot_clock()
-        try:
-            await self._journal.end(
-                self.injection, journal_event, journal_note, verified=stored_checks, pending_until_boot=pending_until
-            )
-        except ConcurrentUpdateError:
-            raise
-        except StorageError as error:
-            detail += f" (the journal could not be written: {error})"
-        return self.build_result(outcome, detail, verified_checks)
-
-    def extend_pending_call(self) -> None:
-        self.injection = replace(self.injection, **_extend_pending(self.injection))
-
-    def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
-        injection = self.injection
-        return Revert(
-            injection=injection.id,
-            kind=injection.kind,
-            component=injection.component,
-            outcome=outcome,
-            detail=detail,
-            verified=verified_checks,
-            seconds=read_loop_time() - self._began,
-            remains=self._remains,
-            reason=self._reason,
-        )
-
-
 async def _undo_and_verify(
-    recorder: _ResultRecorder,
+    recorder: ResultRecorder,
     kind: FaultKind[Any, Any],
     on_undone: UndoneListener | None,
     pace: RevertPace,
@@ -411,7 +263,7 @@ async def _raise_if_cluster_replaced(lab: Lab) -> None:
     await build_identity(lab).refute()
 
 
-async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], error: PlatformError) -> Revert:
+async def _record_failure(recorder: ResultRecorder, kind: FaultKind[Any, Any], error: PlatformError) -> Revert:
     """Record a revert whose last attempt ended with this error. Raises ConcurrentUpdateError."""
     if isinstance(error, RevertUnderWayError):
         detail = f"under way: {error}; a running console or the watchdog will finish it"
@@ -429,25 +281,6 @@ async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], 
     return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))
 
 
-async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
-    """Return whether the injection's instance was removed, which ends the fault and any pending call.
-
-    Args:
-        with_data: Whether the volumes were removed too, including any state stored in PD.
-    """
-    kind = find_kind(lab, injection)
-    instance = str(injection.undo.get("container", ""))
-    if kind is None or not instance:
-        return False
-    is_stored_elsewhere = kind.outlives_instance or DOWN_TIME in injection.undo or LOG_LIMIT in injection.undo
-    if is_stored_elsewhere and not with_data:
-        return False
-    try:
-        return await lab.at_host(injection.host).inspect_instance(instance) is None
-    except PlatformError:
-        return False
-
-
 async def close_removed(
     lab: Lab, journal: Journal, injections: Sequence[Injection], *, with_data: bool = False
 ) -> list[Injection]:
@@ -460,7 +293,7 @@ async def close_removed(
     return closed
 
 
-async def _try_undo(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> PlatformError | None:
+async def _try_undo(recorder: ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> PlatformError | None:
     """Undo the fault with retries. Returns None on success, or else the last error.
 
     Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,
@@ -516,7 +349,7 @@ async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, timeout_s:
             await restore_log_limit(lab, undo)
 
 
-async def _verify_until_stable(recorder: _ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> list[Check]:
+async def _verify_until_stable(recorder: ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> list[Check]:
     """Poll until all checks have passed for `stable_s` or one fails after the deadline. Return the last checks.
 
     A target that is healthy at the deadline must still complete `stable_s`, because it may be in a crash loop.

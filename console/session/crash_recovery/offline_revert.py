@@ -16,6 +16,7 @@ from console.faults.platform import describe_sweep, find_platform, get_platform,
 from console.faults.registry import Registry
 from console.faults.revert import revert_procedure
 from console.faults.revert.loop import RevertLoop
+from console.faults.revert.result_recorder import get_pending_seconds
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Refusal, Revert, select_fault
 from console.model.injections.refusal_code import RefusalCode
@@ -303,7 +304,7 @@ async def _hand_over(db: Database, lab: KnownLab, journal: Journal, reverts: Rev
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
         if names := ", ".join(i.component for i in leftovers if i.state.live):
-            seconds = max(map(revert_procedure.get_pending_seconds, leftovers))
+            seconds = max(map(get_pending_seconds, leftovers))
             reason = f"faults may still affect {names}, and nothing retries, because no watchdog can run ({error})"
             reverts.failed.append(f"{lab.project}: {reason}: rerun `chaos-console revert` in {seconds:.0f}s")
         return False

@@ -14,7 +14,7 @@ import pytest
 from console.faults.kind import Check, NotConfirmedError
 from console.faults.lab import read_loop_time
 from console.faults.registry import Registry
-from console.faults.revert import own_markers, revert_procedure
+from console.faults.revert import own_markers, result_recorder, revert_procedure
 from console.faults.revert.loop import RevertLoop
 from console.model.fault import DETACHED_OWNER, Injection, InjectionEvent, InjectionState, Target
 from console.model.platform import PlatformError
@@ -123,6 +123,8 @@ def world(tmp_path, monkeypatch):
     monkeypatch.setattr(revert_procedure, "find_kind", lambda *_: world)
     monkeypatch.setattr(revert_procedure, "build_identity", lambda _: AsyncMock())
     monkeypatch.setattr(revert_procedure, "release_markers", world.release_markers)
+    monkeypatch.setattr(result_recorder, "find_kind", lambda *_: world)
+    monkeypatch.setattr(result_recorder, "release_markers", world.release_markers)
     monkeypatch.setattr(own_markers, "release_markers", world.release_markers)
     monkeypatch.setattr(own_markers, "mark_answered", AsyncMock())
     return world

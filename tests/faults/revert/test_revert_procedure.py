@@ -16,13 +16,13 @@ from console.faults.cross_platform.log_limit import LOG_LIMIT
 from console.faults.kind import Check, ExitedAtStartError, NotConfirmedError, RevertUnderWayError, TargetGoneError
 from console.faults.lab import read_loop_time
 from console.faults.pd.down_time import DOWN_TIME
-from console.faults.revert import revert_procedure
+from console.faults.revert import result_recorder, revert_procedure
+from console.faults.revert.result_recorder import get_pending_seconds
 from console.faults.revert.revert_procedure import (
     RevertPace,
     close_removed,
     find_early_end,
     find_worst_outcome,
-    get_pending_seconds,
     is_healthy,
     revert_one,
 )
@@ -111,7 +111,10 @@ class Harness:
 
     def patch(self, **functions: object) -> None:
         for name, function in functions.items():
-            self._monkeypatch.setattr(revert_procedure, name, function)
+            modules = [module for module in (revert_procedure, result_recorder) if hasattr(module, name)]
+            assert modules, name
+            for module in modules:
+                self._monkeypatch.setattr(module, name, function)
 
     def revert(self, reason: str = "", **fields: object) -> Revert:
         """Revert `ACTIVE`, with these fields replaced."""
