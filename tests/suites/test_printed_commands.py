@@ -41,14 +41,15 @@ def test_demo_leads_to_the_cluster_test(follow):
 
 def test_fix_of_the_cluster_test_passes(follow):
     """Two scenarios suffice here, because tests/sim/test_tasks.py runs the full plan with and without the fix."""
-    output, (fix,) = follow(find_task("cluster test") + " --yes --only tidb-kill,tidb-pause", ExitCode.CHECK_FAILED)
+    command = find_task("cluster test") + " --yes --only tidb-kill,tidb-pause"
+    output, (_, fix) = follow(command, ExitCode.CHECK_FAILED)  # tests/sim/test_sign_off.py follows the replay.
     assert re.findall(r"^✖ (\S+)", output, re.MULTILINE) == ["tidb-pause"]
-    output, (usage,) = follow(fix + " --yes")
+    output, (_, usage) = follow(fix + " --yes")
     assert "PASS   1 of 1 scenario met the 30s RTO" in output
     assert "--tiup" in follow(usage)[0]
 
 
 def test_fix_of_the_app_test_passes(follow):
-    _, (report, fix) = follow(find_task("app test"), ExitCode.CHECK_FAILED)
+    _, (report, _, *fixes) = follow(find_task("app test"), ExitCode.CHECK_FAILED)
     assert "hung until the revert" in follow(report)[0]
-    assert "PASS   1 of 1 scenario" in follow(fix)[0]
+    assert ["PASS   2 of 2 scenarios" in follow(fix)[0] for fix in fixes] == [True, True]
