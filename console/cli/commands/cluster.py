@@ -49,6 +49,7 @@ from console.suites.cluster.lifecycle import ClusterTest, finish_test, prepare_t
 from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
 from console.suites.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
 from console.suites.runner import TrialError
+from console.util.pending_input import discard_pending_input
 from console.util.structs import replace
 from console.util.virtual_time import stop_virtual_time
 from console.workloads.tools.load_command import LoadCommand
@@ -293,6 +294,8 @@ def _build_question(command: LoadCommand | None) -> str:
 
 async def _confirm(question: str) -> bool:
     """Ask a yes/no question without blocking the event loop, so that monitoring and Ctrl+C keep working."""
+    with stop_virtual_time():
+        await asyncio.to_thread(discard_pending_input)
     click.echo(f"{question} [y/N]: ", err=True, nl=False)
     loop = asyncio.get_running_loop()
     has_input = asyncio.Event()

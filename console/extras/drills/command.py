@@ -50,6 +50,7 @@ from console.storage.audit_log.audit import read_login
 from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt, delete_attempts, list_attempts
 from console.storage.fault_times import end_drill_tickets
 from console.util.formatting import format_utc_minute
+from console.util.pending_input import discard_pending_input
 
 from .drill_score import DrillAnswer
 
@@ -365,8 +366,10 @@ def reset_attempts(name: str, yes: bool) -> int:
     if name and name not in load_drills():
         raise build_not_found_failure("drill", name, load_drills())
     user = _read_user()
-    if not yes and not click.confirm(f"Delete {user}'s attempts at {name or 'every drill'}?"):
-        return ExitCode.OK
+    if not yes:
+        discard_pending_input()
+        if not click.confirm(f"Delete {user}'s attempts at {name or 'every drill'}?"):
+            return ExitCode.OK
     count = run_async(query_database(lambda db: delete_attempts(db, user, name)))
     click.echo(f"{count} attempts deleted")
     return ExitCode.OK

@@ -22,6 +22,7 @@ from console.settings import SettingsError, load_settings
 from console.storage.audit_log import audit
 from console.tikv.tls import TlsError
 from console.util.own_process import describe_operator
+from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
 
 from .lab import ProcessLab
@@ -72,6 +73,7 @@ def _request_operator(lab: ProcessLab, servers: list[str]) -> None:
         raise CommandError("confirmation requires a terminal; add --yes", ExitCode.USAGE)
     listing = f"Cluster {lab.project} (ID {lab.cluster_id}): {', '.join(servers)}."
     click.echo(clean_line(listing, 2000), err=True)
+    discard_pending_input()
     if not click.confirm("The console may kill, pause and partition these servers. Is this a test cluster?", err=True):
         raise CommandError("canceled; nothing was changed", ExitCode.REFUSED)
 

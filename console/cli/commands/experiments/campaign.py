@@ -54,6 +54,7 @@ from console.session.options import Options
 from console.storage import Database, StorageError, campaigns
 from console.storage.campaigns import StoredItem
 from console.util.formatting import format_quantity, format_utc
+from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
 
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
@@ -278,6 +279,7 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
     if not sys.stdin.isatty():
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     _print_plan(planned)
+    discard_pending_input()
     if not click.confirm("Run it?"):
         raise CommandError("nothing was run", ExitCode.USAGE)
 

@@ -23,6 +23,7 @@ from console.storage.audit_log import audit
 from console.storage.audit_log.audit import read_login
 from console.util.input.text_file import has_file
 from console.util.own_process import describe_operator
+from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
 
 NO_TERMINAL = "safety.ask_person requires interactive approval; start the run from a terminal"
@@ -49,6 +50,7 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
         raise CommandError(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
     for title, approver in approvers_by_title.items():
         click.echo(f"{title}: modifies data or affects security. Approved by: {approver}.", err=True)
+    discard_pending_input()
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(titles, "not approved at the terminal")
         raise CommandError("not approved, so nothing was run", ExitCode.REFUSED)
