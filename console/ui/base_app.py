@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from pathlib import Path
 
 from textual.timer import Timer
@@ -16,15 +17,15 @@ from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 
 from . import themes
-from .keys import Key
+from .key_guard import GuardedApp
+from .keys import Key, list_quit_keys
 from .shutdown import Shutdown
 from .status_labels import explain_read_only
-from .terminal.app import TerminalApp
 
 NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
 
 
-class BaseApp(TerminalApp, inherit_bindings=False):
+class BaseApp(GuardedApp, inherit_bindings=False):
     """Base app with the state shared by screens, dialogs and widgets."""
 
     keymap: Mapping[str, str]
@@ -85,6 +86,14 @@ class BaseApp(TerminalApp, inherit_bindings=False):
     def disabled_key_message(self) -> str:
         """The message shown when the operator presses a disabled fault key."""
         return TEST_RUNNING if self.view.is_testing else explain_read_only(self.view)
+
+    @cached_property
+    def quit_keys(self) -> frozenset[str]:
+        """The keys that the driver delivers behind any backlog."""
+        return list_quit_keys(self.keymap)
+
+    def report_ignored_key(self, text: str) -> None:
+        self.show_notice(text, "warn")
 
     def is_key_enabled(self, key: Key) -> bool:
         """Return whether a key is enabled. Fault keys are disabled in read-only mode and during a test."""

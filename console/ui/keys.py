@@ -85,6 +85,13 @@ class Key(Struct, frozen=True):
         return not self.changes_cluster and self.id not in _LIVE_ACTIONS
 
     @property
+    def only_navigates(self) -> bool:
+        """Whether the action changes only what is shown, so that a key that is typed ahead or pasted may run it."""
+        if self.id == "choose":
+            return self.where not in (Where.EXPERIMENTS, Where.ADVICE, Where.DRILL, Where.TRIAL)
+        return self.opens_screen or self.where in (Where.LIST, Where.REPLAY) or self.id.partition("(")[0] in _NAVIGATION
+
+    @property
     def action(self) -> str:
         """The name of the Textual action."""
         if self.opens_screen:
@@ -122,6 +129,14 @@ _LIVE_ACTIONS = frozenset(
         "tune",
     }
 )
+# Actions that change only what is shown. Opening a dialog counts, because its confirmation is checked separately.
+_NAVIGATION = frozenset({
+    "add-tidb", "app-test", "arm", "ask", "back", "check", "close", "cluster-test", "command", "demo", "evidence",
+    "experiments", "filter", "help", "hold", "inject", "less", "logs", "mark", "more", "next-pane", "next-task",
+    "note-ticket", "other-list", "other-page", "page", "pane", "pane-left", "pane-right", "prev-pane", "redraw",
+    "regions", "reload", "scale", "search", "select", "select-all", "select-beside", "stores", "table", "tasks", "tune",
+    "unfold", "window", "zoom",
+})  # fmt: skip
 _KEY_NAMES = {
     "question_mark": "?", "colon": ":", "slash": "/", "escape": "esc", "up": "↑", "down": "↓", "left": "←",
     "right": "→", "left_square_bracket": "[", "right_square_bracket": "]", "pageup": "pgup", "pagedown": "pgdn",
@@ -354,6 +369,7 @@ KEY_TABLE: tuple[Key, ...] = (
 )  # fmt: skip
 # Iterate in reverse so that the first key of each action wins.
 _KEYS_BY_ACTION = {key.action.partition("(")[0]: key for key in reversed(KEY_TABLE)}
+_KEYS_BY_BINDING_ID = {f"{key.where.name}.{key.id}": key for key in KEY_TABLE}
 
 
 def list_keys(where: Where) -> tuple[Key, ...]:
@@ -401,6 +417,17 @@ def list_rebindable_actions() -> tuple[str, ...]:
 def find_key(action: str) -> Key | None:
     """Return the first key table entry for a Textual action, or None."""
     return _KEYS_BY_ACTION.get(action)
+
+
+def find_bound_key(binding: Binding) -> Key | None:
+    """Return the key table entry of a binding, or None for one of Textual's own bindings."""
+    return _KEYS_BY_BINDING_ID.get(binding.id or "")
+
+
+def list_quit_keys(keymap: Mapping[str, str]) -> frozenset[str]:
+    """Return the control keys that quit from any screen or dialog."""
+    keys = [apply_keymap(key, keymap) for key in list_keys(Where.APP) if key.id in ("quit", "copy-or-quit")]
+    return frozenset(name for key in keys for name in key.keys.split(",") if name.startswith("ctrl+"))
 
 
 def list_command_keys() -> tuple[Key, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol, cast
 
+from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
 from textual.reactive import reactive
@@ -106,6 +107,11 @@ class Overlay(ErrorBoundary):
         """Whether the key that re-enables fault injection after the kill switch works while this dialog is open."""
         return False
 
+    @property
+    def only_navigates(self) -> bool:
+        """Whether `accept` changes only what is shown. Otherwise, it needs a deliberate key."""
+        return False
+
     def get_title(self) -> str:
         """Return the title for the top border."""
         return ""
@@ -166,7 +172,16 @@ class Overlay(ErrorBoundary):
         """The widget that gets focus when the dialog opens."""
         return self.sheet
 
+    @on(Listing.Chosen)
+    @on(Listing.Moved)
+    def _stop_list_message(self, message: Message) -> None:
+        message.stop()  # The screen would take it for a message from its own list.
+
     async def action_accept(self) -> None:
+        if self.is_open and (self.only_navigates or await self.console.check_deliberate()):
+            await self.accept_if_open()
+
+    async def accept_if_open(self) -> None:
         if self.is_open:
             await self.accept()
 

@@ -32,7 +32,7 @@ class CheckDialog(Overlay):
         self._preview = preview
         self.refresh_content()
         if self._is_accepted:
-            self.call_next(self.action_accept)
+            self.call_next(self.accept_if_open)
 
     def get_title(self) -> str:
         return "Consistency check"

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from textual import events
 from textual.app import ComposeResult
+from textual.geometry import Region
 from textual.widget import Widget
 from textual.widgets import Input
 
 from console.model.session.theme_names import THEME_NAMES
-from console.ui.commands import Problem, Suggestion, find_common_start, parse_command, suggest_completions
+from console.ui.commands import (
+    Problem,
+    Suggestion,
+    find_command_key,
+    find_common_start,
+    parse_command,
+    suggest_completions,
+)
 from console.ui.messages import CommandEntered, FilterChanged
 from console.ui.styled_text import Line, fit_words, join_parts, line, pad
 from console.ui.terminal.error_boundary import ErrorBoundary
@@ -18,6 +26,7 @@ from .base import Overlay
 
 MAX_ROWS_SHOWN = 8
 WORD_WIDTH = 26
+ACTING_WITH_TEXT = ("arm", "ask", "check")  # Without an argument, these only open a dialog or a screen.
 
 
 class LineInput(Input, ErrorBoundary):
@@ -26,6 +35,12 @@ class LineInput(Input, ErrorBoundary):
     def __init__(self, value: str = "") -> None:
         super().__init__(value, select_on_focus=False, compact=True)
         self.cursor_blink = False
+
+    def on_paste(self) -> None:
+        self.call_after_refresh(self._scroll_to_cursor)  # `Input` scrolls before it has laid out the new text.
+
+    def _scroll_to_cursor(self) -> None:
+        self.scroll_to_region(Region(self._cursor_offset, 0, 1, 1), force=True, animate=False)
 
     def on_unmount(self) -> None:
         self.screen.text_selection_started_signal.unsubscribe(self)  # `Input` never ends its subscription.
@@ -160,22 +175,33 @@ class CommandPrompt(Prompt):
         self.input.value = text
         self.input.cursor_position = len(text)
 
+    def _resolve_line(self) -> str:
+        """Return the typed line, or the selected suggestion if the input is only the start of it."""
+        typed_text = self.input.value.strip()
+        is_partial = typed_text and isinstance(parse_command(typed_text, self.view), Problem)
+        # A row's key is its full completed line.
+        return self.sheet.cursor if is_partial and self.sheet.cursor.startswith(typed_text) else typed_text
+
+    @property
+    def only_navigates(self) -> bool:
+        command = parse_command(self._resolve_line(), self.view)
+        if isinstance(command, Problem):
+            return True
+        if command.verb in ACTING_WITH_TEXT and command.text:
+            return False
+        key = find_command_key(command.verb)
+        return key is not None and key.only_navigates
+
     async def accept(self) -> None:
         """Run the typed command, or the selected suggestion if the input is only the start of it.
 
         A suggestion that is not a valid command yet is put in the input instead, and the prompt stays open.
         """
-        typed_text = self.input.value.strip()
-        if (
-            isinstance(parse_command(typed_text, self.view), Problem)
-            and self.sheet.cursor.startswith(typed_text)
-            and typed_text
-        ):
-            suggested_line = self.sheet.cursor  # A row's key is its full completed line.
-            if isinstance(parse_command(suggested_line, self.view), Problem):
-                self._set_input(suggested_line + " ")
-                return
-            typed_text = suggested_line
+        typed_text = self._resolve_line()
+        is_suggestion = bool(typed_text) and typed_text == self.sheet.cursor
+        if is_suggestion and isinstance(parse_command(typed_text, self.view), Problem):
+            self._set_input(typed_text + " ")
+            return
         self.close()
         if typed_text:
             if not self.history or self.history[-1] != typed_text:
@@ -190,6 +216,10 @@ class CommandPrompt(Prompt):
 
 class FilterPrompt(Prompt):
     """The `/` prompt, which filters as you type. `enter` keeps the filter and `esc` clears it."""
+
+    @property
+    def only_navigates(self) -> bool:
+        return True
 
     def get_title(self) -> str:
         return "Filter"

@@ -81,6 +81,10 @@ class Picker(Overlay):
         super().__init__()
         self.typed = ""
 
+    @property
+    def only_navigates(self) -> bool:
+        return True
+
     def get_prompt(self) -> str:
         """Return the prompt shown in the dialog title."""
         return ""

@@ -99,7 +99,7 @@ class PreviewForm(Overlay):
         self.refresh_content()
         if self._is_accepted:
             self._is_accepted = False
-            self.call_next(self.action_accept)
+            self.call_next(self.accept_if_open)
 
     def show_refusal(self, reason: str) -> None:
         self.injecting = False

@@ -105,6 +105,10 @@ class RevertOverlay(Overlay):
     def can_arm(self) -> bool:
         return self.finished and self.view.playback is None  # A replay cannot be armed.
 
+    @property
+    def only_navigates(self) -> bool:
+        return True
+
     def show_results(self, results: tuple[Revert, ...]) -> None:
         self.results = results
         self.refresh_content()
@@ -203,7 +207,7 @@ class QuitOverlay(RevertOverlay):
         return line(("enter", "key"), (" quit", "dim")) if self.finished else EMPTY_LINE
 
     async def cancel(self) -> None:
-        if self.finished:
-            self.console.exit_console()
-        else:
+        if not self.finished:
             self.post_message(Notice("reverting before exit; this cannot be canceled", "warn"))
+        elif await self.console.check_deliberate():
+            self.console.exit_console()

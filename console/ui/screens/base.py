@@ -29,6 +29,7 @@ from console.ui.messages import FilterChanged
 from console.ui.overlays.base import Overlay
 from console.ui.styled_text import EMPTY_LINE
 from console.ui.terminal.app import lay_out_now
+from console.ui.terminal.arrival import Question
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.bars import Bars, Footer, NoticeBar
 from console.ui.widgets.board import Board
@@ -71,6 +72,10 @@ class ScreenApp(BaseApp, inherit_bindings=False):
     @property
     def current(self) -> ConsoleScreen:
         return cast(ConsoleScreen, self.screen)
+
+    @property
+    def posed_question(self) -> Question | None:
+        return self.current.posed_question
 
     def refresh_chrome(self) -> None:
         self.current.refresh_chrome()
@@ -153,6 +158,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     def __init__(self) -> None:
         super().__init__()
         self.overlay: Overlay | None = None
+        self.posed_question: Question | None = None
         self.initial_row = ""  # The row to select once the data has loaded.
         self._idle_keys = list_idle_keys(BLANK_VIEW)
         self._focus_before: Widget | None = None
@@ -228,6 +234,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.console.dismiss_notice()
         self.app.theme_changed_signal.subscribe(self, lambda _: self.apply_theme())
         self.set_up()
+        self.pose_question()
         self.call_after_refresh(self.refresh_chrome)
 
     def on_unmount(self) -> None:
@@ -345,6 +352,23 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     # Dialogs
 
+    def pose_question(self) -> None:
+        """Accept a confirmation only if it arrives after the next frame. Call this when `enter` gets a new meaning."""
+        self.posed_question = Question(self)
+
+    def set_focus(self, widget: Widget | None, scroll_visible: bool = True, from_app_focus: bool = False) -> None:
+        """Move the focus, but never out of an open dialog."""
+        if self.overlay is None or (widget is not None and self.overlay in widget.ancestors_with_self):
+            super().set_focus(widget, scroll_visible, from_app_focus)
+
+    def _forward_event(self, event: events.Event) -> None:
+        """Ignore clicks behind a dialog. The header and footer stay usable, because they have the kill switch."""
+        if self.overlay is not None and isinstance(event, events.MouseDown | events.Click):
+            usable = (self.overlay, self.query_one(Header), self.query_one(Footer))
+            if not any(widget.region.contains(event.x, event.y) for widget in usable):
+                return
+        super()._forward_event(event)
+
     async def open_overlay(self, overlay: Overlay) -> None:
         """Open a dialog, replacing any open one. Returns once it has focus or has already been closed."""
         overlay.host = self
@@ -361,6 +385,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             lay_out_now(self)  # A key may arrive before the next frame, and a list has no rows until it has a size.
             overlay.sheet.rebuild()
             self.set_focus(overlay.focus_target)
+            self.pose_question()
         if before is not None:  # Remove it after moving focus, or a pane would briefly get focus.
             await before.remove()
 
@@ -414,6 +439,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Show the latest view immediately when this screen becomes active again."""
         if self.is_mounted and self.query(Header):
             self.show_view(self.console.view)
+            self.pose_question()
             self.refresh_chrome()
 
     def action_back(self) -> None:

@@ -221,8 +221,6 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
                 if self.zoomed or not has_size(self.size, COMPACT_SCREEN):
                     self.refresh_layout()
                     self.call_after_refresh(self.refresh_chrome)
-            if self.overlay is not None:  # Clicking outside a dialog closes it.
-                self.close_overlay()
 
     # Filtering
 

@@ -209,6 +209,7 @@ class ExperimentsScreen(ConsoleScreen):
             self.console.show_notice(self.console.disabled_key_message, "warn")
         elif self._confirming != entry.name:
             self._confirming = entry.name
+            self.pose_question()
             approves = "approves data changes and " if entry.type == "Data" else ""
             self.console.show_notice(
                 f"enter again {approves}runs {entry.name}; ctrl+r stops and reverts it at any time", "warn"

@@ -12,29 +12,31 @@ import os
 import re
 import selectors
 import signal
+import time
 from codecs import getincrementaldecoder
 from collections.abc import Callable
 from contextlib import suppress
 from queue import Empty, Full, Queue
 from threading import BoundedSemaphore, Event, Thread
-from typing import Any, Protocol, cast
+from typing import Any, cast
 
 from textual import events
 from textual._ansi_sequences import SYNC_END, SYNC_START
-from textual.app import App
-from textual.drivers.linux_driver import KITTY_REPORT_ALTERNATE_KEYS, LinuxDriver
+from textual.drivers.linux_driver import KITTY_DISAMBIGUATE_ESCAPE_CODES, KITTY_REPORT_ALTERNATE_KEYS, LinuxDriver
 from textual.message import Message
-from textual.message_pump import MessagePump
-from textual.widget import Widget
 
 from console.util.output_queue import count_queued_writes, wait_for_output
 
-from .keyboard_layout import AmbiguousKey, LayoutParser, parse_key_press
+from .arrival import Arrival, BurstDetector
+from .key_queue import InputApp, KeyQueue
+from .keyboard_layout import LayoutParser, parse_key_press
 from .plain_characters import make_plain
 
 _CTRL_R = b"\x12"
 _KILL_CANDIDATES = re.compile(rb"\x12|\x1b\[[\d:;]{1,80}+[u~]")  # the control character, or any key report
-_KITTY_REQUEST = re.compile(r"\x1b\[>(\d+)u")  # enables the Kitty keyboard protocol with these flags
+_KITTY_REQUEST = re.compile(r"\x1b\[>\d+u")  # enables the Kitty keyboard protocol
+# Enough to recognize ctrl+r in any layout. Textual also asks for text keys as reports, which breaks input methods.
+KITTY_FLAGS = KITTY_DISAMBIGUATE_ESCAPE_CODES | KITTY_REPORT_ALTERNATE_KEYS
 PASTE_START = "\x1b[200~"
 PASTE_END = "\x1b[201~"
 MAX_PASTED = 4000  # Characters. Longer than any input that the console needs.
@@ -44,16 +46,16 @@ _UNSAFE_IN_PASTE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _PARTIAL_ESCAPE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # An escape sequence that lacks its end.
 _MAX_SEQUENCE_LENGTH = 50  # Longer than any match of `_PARTIAL_ESCAPE`.
 LOG = logging.getLogger(__name__)
-KEY_DEADLINE_S = 5.0  # If handling a key takes longer, the next key is delivered anyway.
-MAX_COMMANDS_AHEAD = 100  # Keys queued beyond this are delivered only to text inputs, never as commands.
 POLL_PERIOD_S = 0.1  # Textual's default period, which its parser uses to recognize a lone escape.
 ESCAPE_TIMEOUT_S = 0.02
 PARSER_IDLE_POLLS = 10  # After this many idle polls, the parser has nothing pending.
 MAX_CHUNKS = 16  # Queued terminal reads, about 4 kB each.
-MAX_QUEUED_EVENTS = 500  # Enough for a long line that is pasted as individual keys.
+MAX_MOUSE_EVENTS = 500
 # Larger sizes are not plausible for a real terminal.
 MAX_COLUMNS = 1000
 MAX_ROWS = 500
+
+_InputQueue = Queue[tuple[str, Arrival] | None]
 
 
 class Keystrokes:
@@ -168,77 +170,6 @@ def _measure_partial_paste_end(text: str) -> int:
     return 0
 
 
-class KeyQueue:
-    """Delivers keys and pastes to the app one at a time.
-
-    Textual picks a key's receiver when the key arrives. Over a slow link, keys arrive in bursts, so letters meant for a
-    dialog would run as commands on the screen behind it.
-    """
-
-    def __init__(self, app: App[Any]) -> None:
-        self._app = app
-        self._turn = asyncio.Lock()  # asyncio locks are FIFO.
-        self._queued_count = 0
-
-    async def deliver(self, key: Message) -> None:
-        """Post a key after all earlier keys have been handled, and wait until it has been handled too."""
-        is_far_ahead = self._queued_count >= MAX_COMMANDS_AHEAD
-        self._queued_count += 1
-        async with self._turn:
-            self._queued_count -= 1
-            if isinstance(key, AmbiguousKey):
-                key = key.typed if self._is_taking_text() else key.shortcut
-                key.set_sender(self._app)
-            if not is_far_ahead or self._is_taking_text():
-                await self._post_key(key)
-
-    def _is_taking_text(self) -> bool:
-        """Return whether a typed letter would go to a text input."""
-        return any(isinstance(each, Widget) and each.check_consume_key("a", "a") for each in self._list_receivers())
-
-    async def _post_key(self, key: Message) -> None:
-        cast(InputApp, self._app).defer_for_key()
-        await self._app._post_message(key)
-        try:
-            async with asyncio.timeout(KEY_DEADLINE_S):
-                await _wait_for_queue(self._app)  # The app forwards the key.
-                await self._follow_messages()  # The key bubbles up to its binding.
-                while await self._follow_messages():  # The action may post messages that move the focus.
-                    pass
-        except TimeoutError:
-            LOG.warning("key not handled within %ss", KEY_DEADLINE_S)
-
-    async def _follow_messages(self) -> bool:
-        """Wait for all messages to bubble up from the focused widget to the app. Return whether the focus moved."""
-        receivers = self._list_receivers()
-        for receiver in receivers:
-            await _wait_for_queue(receiver)
-        return receivers != self._list_receivers()
-
-    def _list_receivers(self) -> list[MessagePump]:
-        if not self._app.screen_stack:
-            return []
-        return list((self._app.focused or self._app.screen).ancestors_with_self)
-
-
-async def _wait_for_queue(receiver: MessagePump) -> None:
-    """Wait until a receiver has handled its currently queued messages or has been removed."""
-    handled_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    task = receiver._task
-    if task is not None and receiver.call_later(handled_future.set_result, None):
-        await asyncio.wait((handled_future, task), return_when=asyncio.FIRST_COMPLETED)
-
-
-class InputApp(Protocol):
-    """The app hooks that the driver calls before Textual dispatches input."""
-
-    def defer_for_key(self) -> None:
-        """Give a pending key press priority over other work."""
-
-    def pull_kill_switch(self) -> None:
-        """Revert all faults. Called from the input thread."""
-
-
 class WakingEvent(Event):
     """A threading event that can be used with `select`. Its `descriptor` is readable while the event is set."""
 
@@ -266,15 +197,14 @@ class TerminalDriver(LinuxDriver):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.exit_event: WakingEvent = WakingEvent()
-        self._event_slots = BoundedSemaphore(MAX_QUEUED_EVENTS)
-        self._key_queue = KeyQueue(self._app)
+        self._event_slots = BoundedSemaphore(MAX_MOUSE_EVENTS)
+        self._key_queue = KeyQueue(self._app, self._loop)
         self._frame_parts: list[str] | None = None
 
     def write(self, data: str) -> None:
         """Buffer the parts of a frame and write them together, because each write wakes the writer thread."""
-        kitty_request = _KITTY_REQUEST.fullmatch(data)
-        if kitty_request:  # Textual has no option for these flags.
-            data = f"\x1b[>{int(kitty_request[1]) | KITTY_REPORT_ALTERNATE_KEYS}u"
+        if _KITTY_REQUEST.fullmatch(data):  # Textual has no option for the flags.
+            data = f"\x1b[>{KITTY_FLAGS}u"
         if data == SYNC_START:
             self._frame_parts = [data]
             return
@@ -312,9 +242,9 @@ class TerminalDriver(LinuxDriver):
     def run_input_thread(self) -> None:
         """Read input until the console exits or the terminal is closed.
 
-        A separate thread parses the input. If it falls behind and its queue fills up, further input is dropped.
+        A separate thread parses the input. If it falls behind and its queue fills up, the oldest input is dropped.
         """
-        input_queue: Queue[str | None] = Queue(MAX_CHUNKS)
+        input_queue: _InputQueue = Queue(MAX_CHUNKS)
         parser_thread = Thread(target=self._parse_input, args=(input_queue,), name="keys", daemon=True)
         parser_thread.start()
         try:
@@ -324,7 +254,8 @@ class TerminalDriver(LinuxDriver):
                 input_queue.put(None, timeout=1.0)
             parser_thread.join(timeout=1.0)
 
-    def _read_terminal(self, keystrokes: Keystrokes, input_queue: Queue[str | None]) -> None:
+    def _read_terminal(self, keystrokes: Keystrokes, input_queue: _InputQueue) -> None:
+        bursts = BurstDetector()
         with selectors.SelectSelector() as selector:
             selector.register(self.fileno, selectors.EVENT_READ)
             selector.register(self.exit_event.descriptor, selectors.EVENT_READ)
@@ -347,30 +278,39 @@ class TerminalDriver(LinuxDriver):
                 else:
                     text = keystrokes.note_idle_poll()
                 if text:
-                    with suppress(Full):
-                        input_queue.put_nowait(text)
+                    if input_queue.full():  # The newest input may be a quit key.
+                        with suppress(Empty):
+                            input_queue.get_nowait()
+                    input_queue.put_nowait((text, bursts.classify(text, time.monotonic())))
 
-    def _parse_input(self, input_queue: Queue[str | None]) -> None:
+    def _parse_input(self, input_queue: _InputQueue) -> None:
         parser = LayoutParser(self._debug)
         polls_left = 0  # Poll for a while after each input, so that the parser can time out a lone escape.
+        arrival = Arrival(0.0, is_apart=False)
         while True:
             try:
-                text = input_queue.get(timeout=POLL_PERIOD_S if polls_left else None)
+                chunk = input_queue.get(timeout=POLL_PERIOD_S if polls_left else None)
                 polls_left = PARSER_IDLE_POLLS
             except Empty:
-                text = ""
+                chunk = ("", arrival)
                 polls_left -= 1
-            if text is None:
+            if chunk is None:
                 return
-            parser = self._feed_parser(parser, text)
+            text, arrival = chunk
+            parser = self._feed_parser(parser, text, arrival)
 
-    def _feed_parser(self, parser: LayoutParser, text: str) -> LayoutParser:
+    def _feed_parser(self, parser: LayoutParser, text: str, arrival: Arrival) -> LayoutParser:
         """Feed the parser and return it, or a new parser if it failed, for example on an out-of-range key code."""
         try:
             parsed_events = list(parser.feed(text)) if text else []
             parsed_events += parser.tick()
+            keys: list[events.Key | events.Paste] = []
             for event in parsed_events:
-                self.process_message(event)
+                if isinstance(event, events.Key | events.Paste):
+                    keys.append(event)
+                else:
+                    self.process_message(event)
+            self._key_queue.put(keys, arrival)
         except Exception:
             LOG.warning("unrecognized terminal input", exc_info=True)
             new_parser = LayoutParser(self._debug)
@@ -391,12 +331,11 @@ class TerminalDriver(LinuxDriver):
         super().process_message(message)
 
     def send_message(self, message: Message) -> None:
-        """Send an event to the app. Key, paste and mouse events are dropped if the queue is full."""
-        if not isinstance(message, events.InputEvent | events.Paste):
+        """Send an event to the app. Mouse events are dropped if the queue is full."""
+        if not isinstance(message, events.MouseEvent):
             super().send_message(message)
-        elif self._app.message_queue_size < MAX_QUEUED_EVENTS and self._event_slots.acquire(blocking=False):
-            post = self._app._post_message if isinstance(message, events.MouseEvent) else self._key_queue.deliver
-            future = asyncio.run_coroutine_threadsafe(post(message), loop=self._loop)
+        elif self._app.message_queue_size < MAX_MOUSE_EVENTS and self._event_slots.acquire(blocking=False):
+            future = asyncio.run_coroutine_threadsafe(self._app._post_message(message), loop=self._loop)
             future.add_done_callback(lambda _: self._event_slots.release())
 
     def _get_terminal_size(self) -> tuple[int, int]:

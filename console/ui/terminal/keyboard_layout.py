@@ -1,7 +1,7 @@
-"""Makes shortcuts work with any keyboard layout, and with Caps Lock.
+"""Makes shortcuts work with any keyboard layout, and with the full-width characters of an input method.
 
 A Latin layout, such as Dvorak, has its own key for each shortcut. In any other script, a key acts like the US key in
-the same position. The Kitty keyboard protocol reports that key. For other terminals, common layouts are listed here.
+the same position. The Kitty keyboard protocol reports that key if Ctrl is held. Common layouts are also listed here.
 """
 
 from __future__ import annotations
@@ -38,6 +38,9 @@ _LAYOUTS = {
     "Hebrew": ("קראטוןםפשדגכעיחלךזסבהנמצ", "ertyuiopasdfghjklzxcvbnm"),
     "Arabic": ("ضصثقفغعهخحشسيبلاتنمئءؤرىة", "qwertyuiopasdfghjklzxcvnm"),
     "Korean": ("ㅂㅈㄷㄱㅅㅛㅕㅑㅐㅔㅁㄴㅇㄹㅎㅗㅓㅏㅣㅋㅌㅊㅍㅠㅜㅡ", "qwertyuiopasdfghjklzxcvbnm"),
+    "Thai": ("ๆไำพะัีรนยฟหกดเ้่าสผปแอิืท", "qwertyuiopasdfghjklzxcvbnm"),
+    "Chinese and Japanese punctuation": ("。、・【】「」\u3000", ".//[][] "),
+    "Full-width": ("".join(map(chr, range(0xFF01, 0xFF5F))), "".join(map(chr, range(0x21, 0x7F)))),
 }
 _SHIFTED_PUNCTUATION = {";": ":", "/": "?", "=": "+"}
 

@@ -19,6 +19,7 @@ from types import TracebackType
 from typing import Self
 
 from console.ui.app_runner import SCREEN_ERRORS_MESSAGE
+from console.ui.terminal.arrival import LINE_PAUSE_S, PASTE_PAUSE_S
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -80,6 +81,12 @@ class Terminal:
 
     def send(self, keys: bytes) -> None:
         os.write(self.master, keys)
+
+    def pause(self, *, after_paste: bool = False) -> None:
+        """Read output for long enough that the next key arrives apart from earlier input."""
+        until = time.monotonic() + LINE_PAUSE_S + (PASTE_PAUSE_S if after_paste else LINE_PAUSE_S)
+        while time.monotonic() < until:
+            self._read(0.05)
 
     def signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)

@@ -27,6 +27,12 @@ KEYS = {
     "Hebrew slash": ("\x1b[47::113;;47u", "/", "slash"),
     "Korean": ("ㅂ", "ㅂ", "q"),
     "Thai": ("\x1b[3654::113;;3654u", "ๆ", "q"),
+    "Thai without Kitty": ("ๆ", "ๆ", "q"),
+    "full-width question mark": ("？", "？", "question_mark"),
+    "full-width colon": ("：", "：", "colon"),
+    "full-width capital": ("Ｌ", "Ｌ", "L"),
+    "Chinese slash key": ("、", "、", "slash"),
+    "Chinese bracket": ("】", "】", "right_square_bracket"),
     "Dvorak": ("\x1b[113::120;;113u", "q", "q"),
     "Dvorak on the US Q": ("\x1b[39::113;;39u", "'", "apostrophe"),
     "German": ("\x1b[252::91;;252u", "ü", "ü"),
@@ -44,8 +50,10 @@ def test_key_has_its_text_and_its_shortcut(sent: str, text: str | None, shortcut
 def test_russian_layout_types_a_note_and_quits() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv0")
-        assert b"\x1b[>29u" in terminal.output, "alternate keys are requested"
+        assert b"\x1b[>5u" in terminal.output, "alternate keys are requested, but no reports for text"
         terminal.send("Жnote й".encode())
         terminal.read_until("й")
-        terminal.send("\rй".encode())
+        for key in "\rй":
+            terminal.pause()
+            terminal.send(key.encode())
         assert terminal.wait() == 0

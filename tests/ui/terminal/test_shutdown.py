@@ -73,6 +73,7 @@ def test_console_survives_handler_error_and_exits_cleanly(key: bytes, call: str,
         terminal.read_until("FAULT ACTIVE")
         terminal.send(key)
         terminal.read_until("RuntimeError")
+        terminal.pause()
         terminal.send(b"q")
 
         assert terminal.wait(has_errors=True) == 0
@@ -87,6 +88,7 @@ def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
         terminal.read_until("FAULT ACTIVE")
         terminal.send(b"q")
         terminal.read_until("failed to close the session")
+        terminal.pause()
         terminal.send(b"\r")  # Acknowledge the error.
 
         assert terminal.wait() == ExitCode.ROLLBACK

@@ -48,12 +48,40 @@ def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
 def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv0")
-        terminal.send(b":note " + b"quiet " * 30 + b"\r")
+        terminal.send(b":note " + b"quiet " * 30 + b"END")
+        terminal.read_until("END")
+        terminal.pause()
+        terminal.send(b"\r")
         terminal.read_until("note added")
         terminal.send(b"fpart\r")  # Open the fault picker, filter by "part", and select.
         terminal.read_until("partition on")
 
         assert terminal.process.poll() is None, "a q in the note did not quit the console"
+
+
+@pytest.mark.thorough
+def test_long_input_method_commit_reaches_the_field(tmp_path: Path) -> None:
+    calls = tmp_path / "calls"
+    text = "订单没有丢失？\u3000" * 100 + "完"
+    with Terminal("--calls", str(calls)) as terminal:
+        terminal.read_until("tikv0")
+        terminal.send(f"：note {text}".encode())
+        terminal.read_until("完")
+        terminal.pause(after_paste=True)
+        terminal.send(b"\r")
+        terminal.read_until("note added")
+        terminal.send(b"\x11")
+        assert terminal.wait() == 0
+    assert f"note {(text,)}" in calls.read_text()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("quit_key", [b"\x11", b"\x03"], ids=["ctrl+q", "ctrl+c"])
+def test_quit_key_works_behind_any_backlog(quit_key: bytes) -> None:
+    with Terminal() as terminal:
+        terminal.read_until("tikv0")
+        terminal.send(b"tiLK" * 4000 + quit_key)
+        assert terminal.wait() == 0
 
 
 def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -34,4 +34,5 @@ def test_stalled_terminal_catches_up_to_latest_frame() -> None:
             time.sleep(0.02)
         os.write(terminal.master, b"i")
         terminal.read_until("Incidents")  # This times out unless the screen opened by the last key is drawn.
+        terminal.pause()
         terminal.send(b"q")

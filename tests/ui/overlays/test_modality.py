@@ -1,0 +1,21 @@
+"""Test that a dialog keeps the keyboard until it closes."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.ui.overlays.preview import PreviewForm
+from tests.ui.driving import open_app
+
+
+@pytest.mark.parametrize("keys", [(), ("L",), ("e",)], ids=["dashboard", "audit log", "experiments"])
+async def test_click_behind_a_dialog_does_not_take_the_keyboard(keys: tuple[str, ...]) -> None:
+    async with open_app() as ui:
+        await ui.press(*keys)
+        await ui.run_command("inject kill tikv0")
+        await ui.pilot.click(offset=(3, 5), times=2)
+        await ui.press("y")
+
+        assert ui.is_overlay(PreviewForm)
+        assert ui.app.focused is ui.overlay.focus_target
+        assert "toggle_load" not in [name for name, _ in ui.session.calls]
