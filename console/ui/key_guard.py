@@ -5,8 +5,9 @@ from __future__ import annotations
 from abc import abstractmethod
 
 from textual import events
+from textual.binding import Binding
 
-from .keys import Key, find_bound_key
+from .keys import find_bound_key
 from .terminal.app import TerminalApp
 from .terminal.arrival import Question, TerminalKey
 
@@ -51,22 +52,8 @@ class GuardedApp(TerminalApp, inherit_bindings=False):
         self.report_ignored_key(f"ignored {key.key}: {reason}; press it again")
         return False
 
-    async def _check_bindings(self, key: str, priority: bool = False) -> bool:
-        """Run the key's action like Textual does, but consume the key instead if the action is not allowed."""
-        chain = reversed(self.screen._binding_chain) if priority else self.screen._modal_binding_chain
-        for namespace, bindings in chain:
-            for binding in bindings.key_to_bindings.get(key, ()):
-                if binding.priority != priority:
-                    continue
-                target, action, parameters = self._parse_action(binding.action, namespace)
-                if not target.check_action(action, parameters):
-                    continue
-                is_allowed = await self._check_allowed(find_bound_key(binding))
-                if not is_allowed or await self._dispatch_action(target, action, parameters):
-                    return True
-        return False
-
-    async def _check_allowed(self, key: Key | None) -> bool:
+    async def check_binding(self, binding: Binding) -> bool:
+        key = find_bound_key(binding)
         if key is None or key.only_navigates or key.id in ("kill", "accept"):
             return True
         return await self.check_deliberate(is_confirmation=key.id in _CONFIRMING_ACTIONS)

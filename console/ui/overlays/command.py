@@ -18,7 +18,7 @@ from console.ui.commands import (
     suggest_completions,
 )
 from console.ui.messages import CommandEntered, FilterChanged
-from console.ui.styled_text import Line, fit_words, join_parts, line, pad
+from console.ui.styled_text import Line, count_cells, fit_words, join_parts, line, pad
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Row
 
@@ -40,7 +40,8 @@ class LineInput(Input, ErrorBoundary):
         self.call_after_refresh(self._scroll_to_cursor)  # `Input` scrolls before it has laid out the new text.
 
     def _scroll_to_cursor(self) -> None:
-        self.scroll_to_region(Region(self._cursor_offset, 0, 1, 1), force=True, animate=False)
+        column = count_cells(self.value[: self.cursor_position])
+        self.scroll_to_region(Region(column, 0, 1, 1), force=True, animate=False)
 
     def on_unmount(self) -> None:
         self.screen.text_selection_started_signal.unsubscribe(self)  # `Input` never ends its subscription.

@@ -68,6 +68,16 @@ class ScreenApp(BaseApp, inherit_bindings=False):
     operator: IntentRunner
     screenshot_dir: Path
     failure: str  # The connection error, if connecting to the session failed.
+    _is_click_blocked = False
+
+    async def on_event(self, event: events.Event) -> None:
+        """Drop both halves of a click behind a dialog."""
+        if isinstance(event, events.MouseDown | events.MouseUp) and not event.is_forwarded:
+            if isinstance(event, events.MouseDown):
+                self._is_click_blocked = self.current.is_behind_dialog(event.x, event.y)
+            if self._is_click_blocked:
+                return
+        await super().on_event(event)
 
     @property
     def current(self) -> ConsoleScreen:
@@ -361,13 +371,12 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         if self.overlay is None or (widget is not None and self.overlay in widget.ancestors_with_self):
             super().set_focus(widget, scroll_visible, from_app_focus)
 
-    def _forward_event(self, event: events.Event) -> None:
-        """Ignore clicks behind a dialog. The header and footer stay usable, because they have the kill switch."""
-        if self.overlay is not None and isinstance(event, events.MouseDown | events.Click):
-            usable = (self.overlay, self.query_one(Header), self.query_one(Footer))
-            if not any(widget.region.contains(event.x, event.y) for widget in usable):
-                return
-        super()._forward_event(event)
+    def is_behind_dialog(self, x: int, y: int) -> bool:
+        """Return whether an open dialog blocks a click here. The header and footer keep the kill switch usable."""
+        if self.overlay is None:
+            return False
+        usable = (self.overlay, *self.query_children(Header), *self.query_children(Footer))
+        return not any(widget.region.contains(x, y) for widget in usable)
 
     async def open_overlay(self, overlay: Overlay) -> None:
         """Open a dialog, replacing any open one. Returns once it has focus or has already been closed."""

@@ -12,6 +12,7 @@ from textual import constants
 from textual._compositor import ChopsUpdate, LayoutUpdate
 from textual._context import active_message_pump
 from textual.app import App
+from textual.binding import Binding
 from textual.driver import Driver
 from textual.geometry import Offset, Region
 from textual.message import Message
@@ -158,6 +159,25 @@ class TerminalApp(App[int], inherit_bindings=False):
         if self._driver is not None:
             self._driver.write(sequence)
             self._driver.flush()
+
+    async def _check_bindings(self, key: str, priority: bool = False) -> bool:
+        """Run the key's action like Textual does, but consume the key instead if the action is not allowed."""
+        chain = reversed(self.screen._binding_chain) if priority else self.screen._modal_binding_chain
+        for namespace, bindings in chain:
+            for binding in bindings.key_to_bindings.get(key, ()):
+                if binding.priority != priority:
+                    continue
+                target, action, parameters = self._parse_action(binding.action, namespace)
+                if not target.check_action(action, parameters):
+                    continue
+                is_allowed = await self.check_binding(binding)
+                if not is_allowed or await self._dispatch_action(target, action, parameters):
+                    return True
+        return False
+
+    async def check_binding(self, binding: Binding) -> bool:  # noqa: ARG002
+        """Return whether the key that is being handled may run an enabled binding."""
+        return True
 
     async def _dispatch_message(self, message: Message) -> None:
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from textual import events
 
 from console.ui.overlays.preview import PreviewForm
 from tests.ui.driving import open_app
@@ -13,7 +14,9 @@ async def test_click_behind_a_dialog_does_not_take_the_keyboard(keys: tuple[str,
     async with open_app() as ui:
         await ui.press(*keys)
         await ui.run_command("inject kill tikv0")
-        await ui.pilot.click(offset=(3, 5), times=2)
+        for half in (events.MouseDown, events.MouseUp) * 2:  # `Pilot.click` would bypass the app.
+            ui.app.post_message(half(None, 3, 5, 0, 0, 1, shift=False, meta=False, ctrl=False))
+        await ui.wait_until_idle()
         await ui.press("y")
 
         assert ui.is_overlay(PreviewForm)

@@ -63,7 +63,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
 def test_long_input_method_commit_reaches_the_field(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     text = "订单没有丢失？\u3000" * 100 + "完"
-    with Terminal("--calls", str(calls)) as terminal:
+    with Terminal("--state", "detected", "--calls", str(calls)) as terminal:
         terminal.read_until("tikv0")
         terminal.send(f"：note {text}".encode())
         terminal.read_until("完")

@@ -88,11 +88,13 @@ class MarkingTerminal(Terminal):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("seed", "line_end"), [(1, "\r"), (2, "\n"), (3, "\r\n")])
-def test_paste_changes_nothing_on_any_screen(seed: int, line_end: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("seed", "line_end", "state"), [(1, "\r", "healthy"), (2, "\n", "detected"), (3, "\r\n", "diagnosed")]
+)
+def test_paste_changes_nothing_on_any_screen(seed: int, line_end: str, state: str, tmp_path: Path) -> None:
     rng = random.Random(seed)
     calls = tmp_path / "calls"
-    with MarkingTerminal("--calls", str(calls)) as terminal:
+    with MarkingTerminal("--state", state, "--calls", str(calls)) as terminal:
         terminal.read_until("tikv0")
         for number, keys in enumerate(PLACES, 1):
             terminal.send(keys.encode())

@@ -11,6 +11,7 @@ from console.util.pending_input import discard_pending_input
 
 
 def test_terminal_input_before_the_question_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("console.util.pending_input.PASTE_PAUSE_S", 0.01)
     master, slave = pty.openpty()
     with os.fdopen(master, "wb", buffering=0) as terminal, os.fdopen(slave) as stdin:
         monkeypatch.setattr("sys.stdin", stdin)
