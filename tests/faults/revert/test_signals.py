@@ -38,6 +38,7 @@ async def inject_pause(lab_env: LabEnv, console: RunTerminal) -> None:
     await asyncio.to_thread(console.read_until, "HEALTHY", 120)
     await asyncio.to_thread(console.send, PAUSE_COMMAND)
     await asyncio.to_thread(console.read_until, "symptoms", 60)  # the preview, which Enter confirms
+    await asyncio.to_thread(console.pause)
     await asyncio.to_thread(console.send, b"\r")
     await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 60)
     await lab_env.wait_for_status("tikv1", "paused", seconds=60)
