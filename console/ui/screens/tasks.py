@@ -180,7 +180,8 @@ class TasksScreen(ConsoleScreen):
         self._scenarios.rebuild()
         self._scenarios.select_row(next((name for name in plan.available_names if name in self._scenarios.checked), ""))
         self._redraw()
-        self.pose_question()
+        if not is_simulator_only(plan.options):  # A simulated task may be confirmed while it is being planned.
+            self.pose_question()
         if self._has_early_enter and is_simulator_only(plan.options):
             self._is_confirmed = True
         elif self._has_early_enter and not plan.problem:  # Nobody can confirm real faults without seeing the plan.
