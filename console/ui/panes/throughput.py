@@ -38,6 +38,7 @@ from console.ui.widgets.chart import (
     PROBES_LABEL,
     draw_chart,
     draw_latencies,
+    draw_latency_rise,
     draw_throughput_line,
     read_mean_ms,
 )
@@ -50,11 +51,13 @@ from console.util.structs import replace
 
 from .base import Pane
 from .check_line import describe_check, draw_check_line
+from .latency_rise import LatencyRise, find_latency_rise
 
 PRESENT_ERRORS_S = 10.0  # How long a burst of client errors stays visible after its last log line.
 MIN_TWO_CHART_ROWS = 20  # Minimum height for a separate latency chart.
 MIN_BASELINE_COLUMNS = 60  # A narrower title shows only the rate.
 MIN_CHART_COLUMNS = 20
+LATENCY_TITLE = "Latency (ms)"
 TITLE_WIDTH = 18  # Space for the pane title in the border.
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
 _LABEL_BY_TRAFFIC_SOURCE = {"check": "consistency check", "application": "app probes"}
@@ -92,6 +95,7 @@ class Throughput(Pane):
     The data comes from `ClientImpact`, which has up to two measurements: `traffic` from the workload or the servers,
     and `probes` from the read probes. The metrics in the border use whichever one `ClientImpact.shown` refers to.
     The chart keeps the scale of the traffic for as long as any is in view, including that of earlier workloads.
+    If latency rose and throughput held, a pane with room for only one chart shows latency instead.
     """
 
     number = 2
@@ -121,7 +125,17 @@ class Throughput(Pane):
 
     def rebuild(self) -> None:
         self._store_latencies.add_sample(self.view.cluster)
+        self.title = Throughput.title if self._find_charted_rise() is None else LATENCY_TITLE
         super().rebuild()
+
+    @property
+    def _chart_rows(self) -> int:
+        return self.body_height if self.view.cluster.consistency is None else self.body_height - 1
+
+    def _find_charted_rise(self) -> LatencyRise | None:
+        """Return the latency rise that replaces the throughput chart, or None."""
+        has_one_chart = self.has_latency_chart and not self.collapsed and self._chart_rows < MIN_TWO_CHART_ROWS
+        return find_latency_rise(self.view) if has_one_chart else None
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
@@ -132,7 +146,7 @@ class Throughput(Pane):
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
 
         check = view.cluster.consistency
-        rows = self.body_height if check is None else self.body_height - 1
+        rows = self._chart_rows
         latency_rows = rows // 3 if self.has_latency_chart and rows >= MIN_TWO_CHART_ROWS else 0
         history_s = view.now - min(series.samples[0].t for series in (history, current) if series.samples)
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
@@ -142,7 +156,10 @@ class Throughput(Pane):
         measurement = history if has_traffic else current
         probes = impact.probes.samples if has_traffic and impact.probes is not None else ()
         periods = align_periods(impact.periods, view.fault_records)
-        lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows, probes=probes)
+        if (rise := self._find_charted_rise()) is not None:
+            lines = draw_latency_rise(rise.samples, rise.period, periods, view.marks, axis, rows)
+        else:
+            lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows, probes=probes)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
@@ -280,7 +297,10 @@ class Throughput(Pane):
         if stale_source is not None:
             source, age_s = stale_source
             stale = line((f"{source.name} stale {format_age(age_s)}", "warn"))
-        return join_parts([stale, *self._list_metrics()], self.body_width - TITLE_WIDTH)
+        baseline = EMPTY_LINE
+        if (rise := self._find_charted_rise()) is not None and rise.period.baseline_ms:
+            baseline = line(("baseline ", "dim"), format_milliseconds(round_rate(rise.period.baseline_ms)))
+        return join_parts([stale, *self._list_metrics(), baseline], self.body_width - TITLE_WIDTH)
 
     def build_footer(self) -> Line:
         """Return the consistency check verdict, or workload notes if there is no check."""

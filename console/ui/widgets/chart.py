@@ -13,13 +13,14 @@ from console.ui.styled_text import Line, Span, merge_spans
 
 from .chart_labels import label_near, label_periods
 from .chart_marks import BLANK_CELL, draw_marks
-from .chart_periods import AREA_STYLES, draw_band, map_drops
-from .chart_scale import Scale, Series, choose_scale, find_period_baseline
+from .chart_periods import AREA_STYLES, draw_band, find_columns, map_drops
+from .chart_scale import Scale, Series, choose_scale, find_period_baseline, scale_to_reference
 from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
 FLOOR_CELL: Span = ("▁", "curve")  # Drawn for a value that rounds to zero.
 CLIPPED_CELL: Span = ("↑", "curve")  # Drawn for a value above the top row.
+LATENCY_CELL: Span = ("░", "warn")  # Fills the area below the curve while latency is high.
 MIN_MARK_ROW_ROWS = 3  # Shorter charts have no markers.
 BURST_LABEL_ROWS = 3  # A burst's label stays this close to the top.
 AXIS_WIDTH = 6  # Width of the y-axis labels and line.
@@ -180,10 +181,7 @@ def draw_chart(
         _mark_probed(plot, gap, scale)
 
     unit = "%" if measurement.source is Source.PROBES else ""
-    label_by_level = {}
-    for level in scale.list_labeled_levels():
-        label_by_level[level] = format_axis_number(level * scale.ops_per_level) + unit
-    return _add_axes(cell_rows, label_by_level, axis_row)
+    return _add_axes(cell_rows, _label_levels(scale, unit), axis_row)
 
 
 def _find_probed_gaps(
@@ -222,6 +220,42 @@ def draw_latencies(intervals: Sequence[TrafficSample], points: Points, axis: Tim
         if level is not None:
             plot.get_row(max(1, level))[column] = ("━", "info")
     return _add_axes(plot.rows, {top_level: format_axis_number(scale_max)}, draw_ticks(axis, values))
+
+
+def draw_latency_rise(
+    intervals: Sequence[TrafficSample],
+    rise: ImpactPeriod,
+    periods: Sequence[ImpactPeriod],
+    marks: Marks,
+    axis: TimeAxis,
+    rows: int,
+) -> list[Line]:
+    """Draw the mean latency in `rows` lines, with the same markers and bands as a throughput chart.
+
+    The scale is that of the high-latency period `rise`, so that a spike or an earlier stall cannot flatten it.
+    """
+    has_mark_row = rows >= MIN_MARK_ROW_ROWS
+    top_level = rows - (2 if has_mark_row else 1)
+    if top_level < 1:
+        return []
+
+    values = average_by_column(intervals, axis, read_mean_ms)
+    scale = scale_to_reference(rise.latency_ms or 0.0, top_level)
+    levels = _find_levels(values, scale.ops_per_level, top_level)
+    plot = _draw_curve(levels, top_level)
+    _mark_clipped(plot, values, scale)
+    for column in find_columns(rise, axis):
+        for row in plot.get_rows_down_from(levels[column] or 0):
+            if row[column] == BLANK_CELL:
+                row[column] = LATENCY_CELL
+    cell_rows = [draw_marks(marks, axis), *plot.rows] if has_mark_row else plot.rows
+    axis_row = draw_band(draw_ticks(axis, values), periods, axis)
+    label_periods(cell_rows, axis_row, [period for period in periods if period.type not in AREA_STYLES], axis)
+    return _add_axes(cell_rows, _label_levels(scale), axis_row)
+
+
+def _label_levels(scale: Scale, unit: str = "") -> dict[int, str]:
+    return {level: format_axis_number(level * scale.ops_per_level) + unit for level in scale.list_labeled_levels()}
 
 
 def _choose_reference(measurement: Series, values: Sequence[float | None]) -> float:

@@ -78,6 +78,11 @@ def choose_scale(measurement: Series, values: Sequence[float | None], axis: Time
     return Scale(peak_ops, top_level, top_level)
 
 
+def scale_to_reference(reference: float, top_level: int) -> Scale:
+    """Return a scale that puts a value where a baseline would be, with headroom above it."""
+    return Scale(round_to_two_digits(reference) or 1.0, _choose_baseline_level(top_level), top_level)
+
+
 def find_period_baseline(measurement: Series, period: ImpactPeriod) -> float | None:
     """Return the baseline during a period, or None if it is not in the chart's unit.
 
