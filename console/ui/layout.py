@@ -1,4 +1,7 @@
-"""Lays out the five dashboard panes and the timeline. The layout depends on the terminal size, never on faults."""
+"""Lays out the five dashboard panes and the timeline.
+
+The layout depends on the terminal size and the demo chapter, never on faults.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,8 @@ from typing import NamedTuple
 from textual.geometry import NULL_OFFSET, NULL_SPACING, Region, Size
 from textual.layout import ArrangeResult, Layout, WidgetPlacement
 from textual.widget import Widget
+
+from console.model.view import ChapterFocus
 
 # Minimum screen sizes as (columns, rows). On a wide screen, every pane has a border. On a compact screen, only the map,
 # chart and diagnosis do. On smaller screens, only the focused pane is expanded.
@@ -19,6 +24,11 @@ MIN_MAP_COLUMNS = 48  # Fits three boxes.
 # and the second fits six.
 TIMER_ROWS = ((10, 23), (8, 15))
 LOW_TIMER_ROWS = 5
+DIAGNOSIS_CHAPTER_ROWS = 4  # Reserved for the diagnosis in its demo chapter.
+MIN_BOTTOM_ROWS = 4
+# The heights down to which the map gives rows to the chart. On a wide screen, it keeps its TiDB boxes.
+MIN_COMPACT_MAP_ROWS = 8
+MIN_WIDE_MAP_ROWS = 15
 COMPACT_CHECKLIST_COLUMNS = 40
 WIDE_CHECKLIST_COLUMNS = 46
 MIN_TIMELINE_ROWS = 19  # Minimum height at which the compact layout shows the timeline.
@@ -41,6 +51,7 @@ class LayoutInput(NamedTuple):
     open_pane: int = 0
     zoomed: bool = False
     has_checklist: bool = False  # A test's checklist replaces the Faults pane.
+    focus: ChapterFocus | None = None  # The pane that a demo chapter is about gets more rows.
 
 
 def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
@@ -67,14 +78,17 @@ def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
     return Places(*(Region(0, sum(heights[:n]), columns, height) for n, height in enumerate(heights)))
 
 
-def arrange_compact(columns: int, rows: int) -> Places:
+def arrange_compact(columns: int, rows: int, focus: ChapterFocus | None) -> Places:
     """Place the map beside the diagnosis, with the chart below them.
 
     The Faults pane, the Detection and impact pane and, if there is space, the timeline get one line each.
     """
-    timeline_rows = 1 if rows >= MIN_TIMELINE_ROWS else 0  # A demo caption takes this row.
+    is_about_chart = focus is ChapterFocus.THROUGHPUT
+    timeline_rows = 1 if rows >= MIN_TIMELINE_ROWS and not is_about_chart else 0  # A demo caption takes this row.
     framed_rows = rows - 2 - timeline_rows
     chart_rows = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
+    if is_about_chart:
+        chart_rows = max(chart_rows, min(round(framed_rows * 0.55), framed_rows - MIN_COMPACT_MAP_ROWS))
     top_rows = framed_rows - chart_rows
     left_columns = max(MIN_MAP_COLUMNS, round(columns * 0.55))
     return Places(
@@ -87,12 +101,16 @@ def arrange_compact(columns: int, rows: int) -> Places:
     )
 
 
-def arrange_wide(columns: int, rows: int) -> Places:
+def arrange_wide(columns: int, rows: int, focus: ChapterFocus | None) -> Places:
     """Place the map beside the timer and diagnosis, the chart below, then the faults beside the timeline."""
-    bottom_rows = max(4, round(rows * 0.2))
-    chart_rows = max(6, round(rows * 0.27))
-    top_rows = rows - chart_rows - bottom_rows
-    timer_rows = _choose_timer_rows(top_rows)
+    bottom_rows = max(MIN_BOTTOM_ROWS, round(rows * 0.2))
+    top_rows = rows - max(6, round(rows * 0.27)) - bottom_rows
+    if focus not in (None, ChapterFocus.FAULTS):  # A demo has few faults, and its captions report the events.
+        bottom_rows = max(MIN_BOTTOM_ROWS, round(rows * 0.12))
+    if focus is ChapterFocus.THROUGHPUT:
+        top_rows = min(top_rows, max(MIN_WIDE_MAP_ROWS, round(rows * 0.42)))
+    chart_rows = rows - top_rows - bottom_rows
+    timer_rows = _choose_timer_rows(top_rows, focus)
     left_columns = round(columns * 0.52)
     right_columns = columns - left_columns
     return Places(
@@ -119,8 +137,10 @@ def _add_compact_checklist(places: Places) -> Places:
     return places._replace(faults=checklist, throughput=chart, timer=timer, timeline=timer._replace(height=0))
 
 
-def _choose_timer_rows(shared_rows: int) -> int:
+def _choose_timer_rows(shared_rows: int, focus: ChapterFocus | None) -> int:
     """Return the height of the Detection and impact pane, given the total rows for it and the Diagnosis pane."""
+    if focus is ChapterFocus.DIAGNOSIS:
+        shared_rows -= DIAGNOSIS_CHAPTER_ROWS
     for timer_rows, min_shared_rows in TIMER_ROWS:
         if shared_rows >= min_shared_rows:
             return timer_rows
@@ -133,10 +153,10 @@ def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput)
     if layout_input.zoomed:
         return arrange_zoomed(columns, rows, layout_input.open_pane)
     if has_size(screen, WIDE_SCREEN):
-        places = arrange_wide(columns, rows)
+        places = arrange_wide(columns, rows, layout_input.focus)
         return _add_wide_checklist(places) if layout_input.has_checklist else places
     if has_size(screen, COMPACT_SCREEN):
-        places = arrange_compact(columns, rows)
+        places = arrange_compact(columns, rows, layout_input.focus)
         return _add_compact_checklist(places) if layout_input.has_checklist else places
     return arrange_accordion(columns, rows, layout_input.open_pane)
 

@@ -13,13 +13,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from textual.geometry import Region
 
+from console.model.view import ChapterFocus
 from console.ui.layout import LayoutInput, Places, arrange_accordion, choose_places
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app
 
 PANE_INDEXES = st.integers(0, 4)
 HEADER_AND_FOOTER_ROWS = 2
+CAPTION_ROWS = 2
 
 
 def is_covered_once(places: Places, columns: int, rows: int) -> bool:
@@ -35,6 +38,24 @@ def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opene
     assert is_covered_once(places, columns, rows)
     assert places == choose_places((columns, screen_rows), rows, LayoutInput())
     assert min(places.topology.height, places.throughput.height, places.diagnosis.height) >= 5
+
+
+@given(columns=st.integers(72, 300), screen_rows=st.integers(20, 120), focus=st.sampled_from(ChapterFocus))
+def test_a_demo_chapter_never_shrinks_its_pane(columns: int, screen_rows: int, focus: ChapterFocus) -> None:
+    rows = screen_rows - HEADER_AND_FOOTER_ROWS - CAPTION_ROWS
+    places = choose_places((columns, screen_rows), rows, LayoutInput(focus=focus))
+    assert is_covered_once(places, columns, rows)
+    if focus is not ChapterFocus.CARD:
+        usual = choose_places((columns, screen_rows), rows, LayoutInput())
+        assert getattr(places, focus).height >= getattr(usual, focus).height
+
+
+@pytest.mark.parametrize(("size", "min_rows"), [((80, 24), 8), ((120, 36), 13), ((160, 48), 20)])
+async def test_chart_grows_when_its_chapter_begins(size: tuple[int, int], min_rows: int) -> None:
+    view = fakes.build_demo()
+    async with open_app(size=size, view=view) as ui:
+        await ui.show(fakes.change_view(view, chapter=replace(view.chapter, focus=ChapterFocus.THROUGHPUT)))
+        assert len(ui.read_text("#throughput").splitlines()) >= min_rows
 
 
 @given(columns=st.integers(20, 71), rows=st.integers(10, 120), opened=PANE_INDEXES)

@@ -89,7 +89,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         )
         for pane in self._all_panes:
             pane.data_bind(ConsoleScreen.view)
-        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed, self._has_checklist))
+        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed, self._has_checklist, self.view.focus))
         yield Panes(layout, *self._all_panes, Strip(id="strip").data_bind(ConsoleScreen.view))
 
     def set_up(self) -> None:
@@ -136,6 +136,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         If a dialog is open, the pane gets focus when the dialog closes.
         """
         focus = self.view.focus
+        self.refresh_layout()
         if focus is ChapterFocus.CARD and self.is_current:
             self.console.show_screen(focus)
             return
