@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from functools import cached_property
 
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
@@ -43,11 +44,12 @@ from .nodes import (
     Node,
     format_server_name,
 )
-from .server_load import describe_sql_load, describe_store_load
+from .server_load import describe_sql_load, describe_store_load, measure_sql_shares
 
 MAX_SINGLE_STORES = 6  # Above this count, stores are grouped by zone or host.
 MAX_LISTED_STORES = 32  # Per group. No box is tall enough for more.
 MAX_COUNTED_WORD = 8  # Maximum length of a status word that still fits beside a count in the narrowest box.
+MAX_SUMMARIZED_SHARES = 3
 _MAX_COUNTED_CELLS = 120  # More than any box can show.
 _UNLIMITED_WIDTH = 1000  # The line is fitted to the map later.
 
@@ -135,14 +137,26 @@ class MapReader:
         return format_server_name(name, status, is_selected=name in self._selected, is_injected=name in self._injected)
 
     def _describe_server(self, name: str) -> Span:
-        """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
+        """Return the server's status if it is unhealthy, otherwise a TiDB server's QPS or share of the QPS."""
         if (component_status := self._status.unhealthy_components.get(name)) is not None:
             return _name_status(component_status)
+        if name in self._sql_shares:
+            return (f"{self._sql_shares[name]:.0%} of QPS", "dim")
         is_measured = not self._status.is_unknown and describe_sql_load(self._cluster, [name])
         return (self._describe_sql_load([name]) or ("up" if is_measured else ""), "dim")
 
     def _describe_sql_load(self, names: Sequence[str]) -> str:
         return describe_sql_load(self._cluster, names) if self._shows_server_rates else ""
+
+    @cached_property
+    def _sql_shares(self) -> dict[str, float]:
+        """Each serving TiDB server's share of the statements, which replaces its rate while rates are hidden."""
+        names = list_components(self._cluster, Role.TIDB)
+        if len(names) <= 1 or self._status.is_unknown or self._shows_server_rates:
+            return {}
+        unhealthy = self._status.unhealthy_components
+        serving = [name for name in names if name not in unhealthy or not unhealthy[name].is_lost]
+        return measure_sql_shares(self._cluster, serving)
 
     @property
     def _shows_server_rates(self) -> bool:
@@ -162,6 +176,9 @@ class MapReader:
         load = self._describe_sql_load(names) if self._status.client_state is None else ""
         suffix = (f" · {load}" if load else "", "dim")
         count = f"{len(names)} TiDB"
+        if len(names) == len(self._sql_shares) <= MAX_SUMMARIZED_SHARES:
+            shares = "/".join(f"{100 * share:.0f}" for share in self._sql_shares.values())
+            return line(count, (f" · {shares}% of QPS", "dim")), line("TiDB", (f" {shares}%", "dim")), line(count)
         return line(f"{count} servers", suffix), line(count, suffix), line(count)
 
     def _build_sql_node(self, name: str) -> Node:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.ui.formatting import format_count, format_milliseconds, round_to_two_digits, shorten_number
@@ -67,3 +67,18 @@ def describe_sql_load(cluster: Cluster, names: Iterable[str]) -> str:
             return ""
         total += rate
     return f"{format_count(round_to_two_digits(total))} QPS"
+
+
+def measure_sql_shares(cluster: Cluster, names: Collection[str]) -> dict[str, float]:
+    """Return the fraction of their statements that each TiDB server handles, which is 0 for all if there are none.
+
+    The result is empty unless every server has a current rate, because a missing one would inflate the other shares.
+    """
+    rates = {}
+    for name in names:
+        metrics = cluster.sql_servers[name].metrics if name in cluster.sql_servers else None
+        if metrics is None or cluster.t - metrics.at > MAX_CURRENT_AGE_S or "sql_n" not in metrics.rates:
+            return {}
+        rates[name] = max(0.0, metrics.rates["sql_n"])
+    total = sum(rates.values())
+    return {name: rate / total if total else 0.0 for name, rate in rates.items()}

@@ -337,9 +337,15 @@ def read_server_labels(room: int, second_state: str = "running", view: View | No
     return "".join(get_plain_text(text) for _, text in MapReader(view, "").read_content(max_nodes=3).fit_servers(room))
 
 
-def test_qps_is_not_shown_beside_a_workload_rate_or_a_data_check() -> None:
+def test_shares_replace_qps_beside_a_workload_rate_or_a_data_check() -> None:
     for view in (fakes.build_view(), fakes.build_diagnosed(), remove_workload(fakes.build_checking())):
-        assert read_server_labels(room=27, view=view) == "● tidb0 up ● tidb1 up"
+        assert read_server_labels(room=40, view=view) == "● tidb0 47% of QPS ● tidb1 53% of QPS"
+        assert read_server_labels(room=27, view=view) == "2 TiDB · 47/53% of QPS"
+        assert read_server_labels(room=11, view=view) == "TiDB 47/53%"
+
+
+def test_a_lost_tidb_server_leaves_its_share_to_the_others() -> None:
+    assert "tidb0 100% of QPS" in read_server_labels(room=60, second_state="exited", view=fakes.build_view())
 
 
 def test_tidb_servers_that_do_not_fit_share_a_label_unless_one_is_unhealthy() -> None:
