@@ -167,8 +167,6 @@ class DiagnosisView(Pane):
         is_history = diagnosis is not None and diagnosis.is_over and not build_cluster_status(self.view).causes
         if is_history and not undetected_faults:
             lines = [dim_line(each) for each in lines]
-            if build_cluster_status(self.view).client_state is not None:
-                lines = [*self._build_known_facts(columns), EMPTY_LINE, *lines]
         return [Row(each) for each in self._drop_gaps_to_fit(lines)]
 
     def _build_run(

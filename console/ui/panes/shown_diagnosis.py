@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.impact_periods import ImpactPeriod, ImpactType, measure_overlap
 from console.model.incidents.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -19,8 +20,10 @@ from console.model.incidents.diagnosis import (
     DiagnosisStatus,
     Hypothesis,
 )
+from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.monitor.impact.cluster_status import OpenCause, build_cluster_status
+from console.monitor.impact.thresholds import HOLD_S
 from console.util.structs import replace
 
 MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
@@ -38,7 +41,7 @@ def find_rules_answer(view: View) -> DiagnosisRun | None:
 def find_shown_run(view: View) -> DiagnosisRun | None:
     """Return the diagnosis run to display, or None.
 
-    A diagnosis of a cause that has ended is hidden once a new fault or incident starts.
+    A diagnosis of a cause that has ended is hidden once a new fault, incident or client impact starts.
     """
     status = build_cluster_status(view)
     run = view.diagnosis
@@ -53,7 +56,35 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
     is_latest_fault = view.latest_record is not None and view.latest_record.incident == run.incident
     if is_fault_running and is_latest_fault:
         return run
-    return None if _is_superseded(run, view, status.causes) else run
+    return None if _is_superseded(run, view, status.causes) or _is_outlasted(run, view) else run
+
+
+def _list_impact_after(view: View, t: float) -> list[ImpactPeriod]:
+    """Return the periods in which clients were still affected after time `t`. A stopped client is not affected."""
+    periods = (each for each in view.impact.periods if each.type not in (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC))
+    return [period for period in periods if period.ended > t + HOLD_S or period.began > t]
+
+
+def _is_attributed(period: ImpactPeriod, record: FaultRecord) -> bool:
+    return any(own.type is period.type and measure_overlap(own.span, period.span) for own in record.impact.periods)
+
+
+def _is_outlasted(run: DiagnosisRun, view: View) -> bool:
+    """Return whether the incident has ended, and clients have since had an impact that it does not explain."""
+    ended = next((incident.ended for incident in view.incidents if incident.id == run.incident), None)
+    if ended is None:
+        return False
+    records = [record for record in view.fault_records if record.has_incident(run.incident)]
+    return any(
+        period.is_ongoing or not any(_is_attributed(period, record) for record in records)
+        for period in _list_impact_after(view, ended)
+    )
+
+
+def has_later_impact(record: FaultRecord, view: View) -> bool:
+    """Return whether clients have had an impact since a record ended that does not belong to it."""
+    ended = max([record.ended or record.began, *(each.incident.ended or 0.0 for each in record.incidents)])
+    return not all(_is_attributed(period, record) for period in _list_impact_after(view, ended))
 
 
 def _is_superseded(run: DiagnosisRun, view: View, causes: Sequence[OpenCause]) -> bool:

@@ -33,7 +33,7 @@ from console.util.formatting import format_duration
 
 from .base import Pane
 from .server_usage import Servers, draw_usage, measure_servers, summarize_usage
-from .shown_diagnosis import find_shown_run
+from .shown_diagnosis import find_shown_run, has_later_impact
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
 MIN_TIMINGS_WIDTH = 28
@@ -76,8 +76,8 @@ class Figure(NamedTuple):
 def list_shown_records(view: View) -> list[FaultRecord]:
     """Return the records of ongoing faults and incidents.
 
-    If none is ongoing, return the one that the Diagnosis pane shows, or else the latest. While the cluster state is
-    unknown, only injected faults are included.
+    If none is ongoing, return the one that the Diagnosis pane shows, or else the latest, unless clients have had
+    an unrelated impact since. While the cluster state is unknown, only injected faults are included.
     """
     records = [record for record in view.fault_records if record.injection or not build_cluster_status(view).is_unknown]
     ongoing = [record for record in records if record.running]
@@ -85,7 +85,7 @@ def list_shown_records(view: View) -> list[FaultRecord]:
         return ongoing
     run = find_shown_run(view)
     diagnosed = [record for record in records if run is not None and record.has_incident(run.incident)]
-    return (diagnosed or records)[-1:]
+    return diagnosed[-1:] or [record for record in records[-1:] if not has_later_impact(record, view)]
 
 
 def format_detection_time(record: FaultRecord, now: float) -> str:
@@ -127,7 +127,7 @@ def describe_client_impact(record: FaultRecord) -> Figure:
             subject = "reads" if period.source is Source.PROBES else period.source.subject
             return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
     if impact.is_elsewhere:
-        return Figure(UNKNOWN_FIGURE, "see other fault", "dim")
+        return Figure(UNKNOWN_FIGURE, "see other incident", "dim")
     if not impact.is_complete:
         return Figure(UNKNOWN_FIGURE, "not measured", "dim")
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
