@@ -54,7 +54,7 @@ SHORT_PROJECT_WIDTH = 12  # Fits in 80 columns.
 MAX_REASON_WIDTH = 30  # The timeline shows the full reason.
 _TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # Stays lowercase in an uppercase label.
 _ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
-_ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR ", " "))
+_ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), ("CLIENTS SEEING ", ""), (" FOR ", " "))
 _UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # Must fit in `LOAD_ROOM`.
 
 
@@ -274,14 +274,14 @@ def _choose_kill_label(columns: int) -> str:
 
 
 def _choose_wording(variant: Variant, cells: int) -> Line:
-    """Return the longest text that fits.
+    """Return the longest text that fits, or else the shortest one, truncated.
 
     A one-digit duration is measured as two digits, so that the choice does not change when it reaches 10s.
     """
     for wording in variant.wordings:
         if count_cells(_ONE_DIGIT_DURATION.sub("00s", get_plain_text(wording))) <= cells:
             return wording
-    return variant.text
+    return cut(variant.text, cells)
 
 
 def _measure_text(variant: Variant, gap: int) -> int:
