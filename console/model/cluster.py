@@ -393,6 +393,7 @@ class Workload(Struct, frozen=True):
     last_summary: float | None = None  # time of the latest complete summary
     complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = EMPTY_MAPPING  # (service, kind)
     pending_errors: ErrorCodes = ()  # printed since the latest interval; added to the next one
+    is_exiting: bool = False  # the client was told to exit, and has not printed its last report yet
     malformed: int = 0
     not_understood: int = 0  # lines that are not a summary, log message or property
     suppressed: int = 0

@@ -112,3 +112,19 @@ def test_each_line_of_an_unknown_client_is_counted_once() -> None:
 )
 def test_invalid_numbers_in_client_output_are_tolerated(line: str) -> None:
     assert read_lines((1, line)).intervals[0].ops in (0, 1)
+
+
+@pytest.mark.parametrize(("signal", "errors"), [("", 4), ("Got signal [interrupt] to exit.", 0)])
+def test_requests_that_an_exiting_client_cancels_are_not_errors(signal: str, errors: int) -> None:
+    row = "{} - Takes(s): {}, Count: {}, OPS: 1.0, Avg(us): 800, 99th(us): 4000".format
+    load = read_lines(
+        *((t, row("TOTAL", t, 100 * t)) for t in (1, 2)),
+        (2.5, signal),
+        *[(2.5, "operation err: context canceled")] * 4,
+        (2.5, "Run finished, takes 2.5s"),
+        (2.5, row("READ_ERROR", 0.0, 4)),
+        (2.5, row("TOTAL", 2.5, 250)),
+    )
+    last = load.intervals[-1]
+    assert (last.count, last.errors, sum(count for _, count in last.error_codes)) == (50, errors, errors)
+    assert not load.is_exiting

@@ -70,6 +70,7 @@ _STORE_MESSAGES = ("[health check]", "need be refill", "no available connections
 _GO_YCSB_PREFIXES = ("***", "Using request distribution", "Run finished", "INSERT", "[", "20")
 _JAVA_YCSB_PREFIXES = ("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:")
 _KNOWN_PREFIXES = _GO_YCSB_PREFIXES + _JAVA_YCSB_PREFIXES
+_EXIT_SIGNAL_PREFIX = "Got signal ["  # go-ycsb and go-tpc then cancel their pending requests, and report them as errors
 _THROUGHPUT_PATTERN = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
 _SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
 _MAX_PERIOD_ERROR = 0.2  # the fraction of its period by which a punctual report can be early or late
@@ -99,6 +100,8 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
         load = _add_interval(load, obs.t, row)
     elif code := parse_error_code(line):
         load = _add_error_codes(load, ((code, 1),))
+    elif line.startswith(_EXIT_SIGNAL_PREFIX):
+        load = replace(load, is_exiting=True)
     elif line.startswith("[20"):  # a log line starts with its date
         load = _add_log_line(load, obs.t, line, cluster.instances.values())
     elif line.startswith('"'):
@@ -124,6 +127,7 @@ def switch_source(load: Workload, source: ThroughputSource) -> Workload:
         counters=replace(load.counters, restarts=load.counters.restarts + 1),
         finished=False,
         pending_errors=(),
+        is_exiting=False,
     )
 
 
@@ -149,6 +153,8 @@ def fold_errors(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _add_error_codes(load: Workload, codes: ErrorCodes) -> Workload:
+    if load.is_exiting:
+        return load
     return replace(load, pending_errors=sum_error_codes([load.pending_errors, codes]))
 
 
@@ -157,14 +163,16 @@ def _set_intervals(load: Workload, intervals: Sequence[TrafficSample]) -> Worklo
     if not intervals:
         return load
     latest = replace(intervals[-1], error_codes=sum_error_codes([intervals[-1].error_codes, load.pending_errors]))
-    return replace(load, intervals=(*intervals[:-1], latest)[-MAX_INTERVALS:], pending_errors=())
+    if load.is_exiting and latest.t > (load.last_summary or 0.0):
+        latest = replace(latest, errors=0)
+    return replace(load, intervals=(*intervals[:-1], latest)[-MAX_INTERVALS:], pending_errors=(), is_exiting=False)
 
 
 def _add_property(load: Workload, line: str) -> Workload:
     match = _PROPERTY_LINE.match(line)
     if not match or len(load.properties) > MAX_PROPERTIES:
         return load
-    return replace(load, properties={**load.properties, match[1]: match[2]}, finished=False)
+    return replace(load, properties={**load.properties, match[1]: match[2]}, finished=False, is_exiting=False)
 
 
 def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Workload:
