@@ -77,7 +77,8 @@ def _read_limits(limits: Mapping[str, Any]) -> dict[str, int]:
 def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply a `containers` observation, a list of `{name, state, networks}` rows.
 
-    Rows can also have an ID, image, labels, limits and exit code. Unlisted instances are marked as removed.
+    Rows can also have an ID, image, labels, limits and exit code. Unlisted instances are marked as removed. A row
+    is `outdated` if an event arrived while it was being read. It is skipped, because it could undo that event.
     """
     if not isinstance(obs.data, list):
         return cluster
@@ -88,6 +89,8 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
             continue
         service = read_service_name(row)
         listed_names.add(service)
+        if row.get("outdated") and service in instances and instances[service].id == row.get("id"):
+            continue
         instance = _update_instance(instances.get(service), row, service, obs.t)
         if instance != instances.get(service):  # Detectors and health checks skip an instance that is the same object.
             instances[service] = instance

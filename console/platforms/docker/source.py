@@ -88,6 +88,8 @@ class DockerSource:
             row = {**build_row(container), "name": _qualify_name(container.name, container.host)}
             if row.get("host") in self._unreachable:
                 row["state"] = UNOBSERVABLE
+            elif any(container.id in watch.outdated_ids for watch in self._watches):
+                row["outdated"] = True
             rows.append(row)
         self._emit(Observation(self._clock.now(), DOCKER, "containers", rows))
 
@@ -126,6 +128,8 @@ class _EngineWatch:
         self._last_stats_read_ok = False  # after a failure, stats are read one container at a time
         self._containers: list[InstanceFacts] = []  # the result of the last inspection
         self._inspected_at = -INSPECT_PERIOD_S
+        self._changed_ids: set[str] = set()  # containers with an event since the latest listing began
+        self.outdated_ids: set[str] = set()  # containers with an event since the published listing began
 
     async def run(self) -> None:
         """Observe the engine until canceled."""
@@ -150,6 +154,7 @@ class _EngineWatch:
         has_changed = True
         while True:
             self._change_event.clear()
+            self._changed_ids.clear()
             try:
                 await self._list_instances(has_changed)
             except EngineError:
@@ -168,7 +173,7 @@ class _EngineWatch:
                 await self._clock.sleep(0.1)  # debounce, because a kill causes several events
                 has_changed = True
             except TimeoutError:
-                has_changed = False
+                has_changed = self._change_event.is_set()  # on a busy host, an event can coincide with the timeout
 
     async def _list_instances(self, has_changed: bool) -> None:
         listed_containers = await list_project_containers(self._engine, self._project.name, self._project.mapping)
@@ -176,6 +181,7 @@ class _EngineWatch:
             responses = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
             self._containers = [container for container in responses if container is not None]
             self._inspected_at = self._clock.now()
+        self.outdated_ids = set(self._changed_ids)
         self._source.publish(self._host, self._containers, self._list_health.report_ok)
 
     def _is_unchanged(self, listed_containers: Sequence[Mapping[str, Any]]) -> bool:
@@ -210,6 +216,8 @@ class _EngineWatch:
             async for event in self._engine.follow_events():
                 if self._is_from_project(event):
                     self._emit(Observation(self._clock.now(), DOCKER, "event", _trim_event(event, self._host)))
+                    self._changed_ids.add(_read_container_id(event))
+                    self.outdated_ids |= self._changed_ids
                     self._change_event.set()
                     self._probe_pace.resume_full_pace()
                 self._event_health.report_ok()
@@ -221,12 +229,11 @@ class _EngineWatch:
         actor = read_mapping(event.get("Actor"))
         attributes = read_mapping(actor.get("Attributes"))
         if event.get("Type") == "network":
-            container_id, _network_name = read_network_event(event)
-            return self._is_known_container(container_id)
+            return self._is_known_container(_read_container_id(event))
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
         if self._project.name == NO_COMPOSE_PROJECT:
-            return self._is_known_container(str(actor.get("ID", "")))
+            return self._is_known_container(_read_container_id(event))
         return attributes.get(PROJECT_LABEL) == self._project.name
 
     def _is_known_container(self, container_id: str) -> bool:
@@ -251,6 +258,13 @@ class _EngineWatch:
             if (sample := samples.get(container.id)) is not None:
                 kind = f"stats/{_qualify_name(container.name, self._host)}"
                 self._emit(Observation(self._clock.now(), DOCKER, kind, reduce_stats(sample)))
+
+
+def _read_container_id(event: Mapping[str, Any]) -> str:
+    if event.get("Type") == "network":
+        container_id, _network_name = read_network_event(event)
+        return container_id
+    return str(read_mapping(event.get("Actor")).get("ID", ""))
 
 
 def _read_count(values: Mapping[str, Any], name: str) -> int:

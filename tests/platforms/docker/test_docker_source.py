@@ -12,10 +12,12 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.monitor.observe.addresses import ComponentAddresses
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.pace import PERIODS, Periods, Poll
+from console.monitor.state.fold import fold
 from console.platforms.docker import source as docker
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.project import ComposeProject
@@ -61,9 +63,14 @@ class WatchedSource:
     def __init__(self, engine: Engine, project: str) -> None:
         self.lists: list[dict[str, str]] = []
         self._list_received = asyncio.Event()
+        self.event_received = asyncio.Event()
+        self.cluster = Cluster()
         self._source = DockerSource(ComposeProject(project, [engine]), ComponentAddresses(), Clock(), self._take)
 
     def _take(self, obs: Observation) -> None:
+        self.cluster = fold(self.cluster, obs)
+        if obs.kind == "event":
+            self.event_received.set()
         if obs.kind == "containers":
             self.lists.append({row["service"]: row["state"] for row in obs.data})
             self._list_received.set()
@@ -122,6 +129,50 @@ async def test_all_containers_are_inspected_periodically(
     async with WatchedSource(engine, lab_env.project) as watching:
         await watching.wait_for_lists(3)
         assert engine.inspected >= 2 * len(SERVICES)  # at least once more after the first list
+
+
+async def test_a_listing_that_an_event_overtook_does_not_undo_it(
+    lab_env: SimEnv, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
+    list_containers = docker.list_project_containers
+    async with WatchedSource(engine, lab_env.project) as watching:
+        await watching.wait_for_lists(3)
+
+        async def list_then_pause(*args: Any) -> Any:
+            monkeypatch.setattr(docker, "list_project_containers", list_containers)
+            rows = await list_containers(*args)
+            await lab_env.run_docker("pause", lab_env.name("tikv1"))
+            await watching.event_received.wait()
+            return rows
+
+        monkeypatch.setattr(docker, "list_project_containers", list_then_pause)
+        await watching.wait_until(watching.event_received.is_set)
+        assert watching.lists[-1]["tikv1"] == "running"
+        assert watching.cluster.instances["tikv1"].state == "paused"
+
+
+async def test_an_event_that_coincides_with_the_polling_timeout_causes_an_inspection(
+    lab_env: SimEnv, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A partition changes no container state, so only an inspection shows it."""
+
+    async def miss_the_event() -> None:
+        await watching.event_received.wait()
+        watching.event_received.clear()
+        raise TimeoutError
+
+    monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, EVERY_100_MS)
+    watching = WatchedSource(engine, lab_env.project)
+    monkeypatch.setattr(watching._source._watches[0]._change_event, "wait", miss_the_event)
+    async with watching:
+        await watching.wait_for_lists(3)
+        (network,) = watching.cluster.instances["tikv1"].networks
+        await engine.disconnect(network, lab_env.name("tikv1"))
+        await watching.wait_until(lambda: not watching.cluster.instances["tikv1"].networks)
+        await watching.wait_for_lists(3)
+        assert watching.cluster.instances["tikv1"].networks == ()
 
 
 class CollectingEngine(Engine):
