@@ -43,7 +43,7 @@ _ADVICE_BY_METRIC = {
     "moving": "speed up rebalancing: raise PD's store limit if the client impact is acceptable",
     "members": "five PD members tolerate two failures; three tolerate one",
     "affected": "separate the failure domains: non-target components also failed",
-    "violations": "use leader reads where stale values matter; if the check already did, report its history to TiKV",
+    "violations": "disable stale reads where freshness matters; if the check used none, report its history to TiKV",
     "level": "add a dedicated rule to alert at the right level",
 }
 

@@ -20,7 +20,7 @@ class Phase(LabeledEnum):
     INJECT = "inject", "injecting"
     HOLD = "hold", "measuring"
     REVERT = "revert", "reverting"
-    RECOVER = "recover", "rejoining"
+    RECOVER = "recover", "recovering"
     CHECK = "check", "checking"
 
 

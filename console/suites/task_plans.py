@@ -71,7 +71,7 @@ def _plan_tidb_test() -> TaskPlan:
         task=Task.CLUSTER_TEST,
         facts=(
             ("Cluster", "a second simulator: three zones, with two TiDB servers behind HAProxy"),
-            ("Pass", f"service returns within {DEFAULT_RTO_S:g}s, also on rejoin, and no write is lost"),
+            ("Pass", f"service returns within {DEFAULT_RTO_S:g}s, also after the revert, and no write is lost"),
         ),
         choices=tuple(TaskChoice(each.name, f"{each.kind} on {describe_role(each)}") for each in SCENARIOS),
         options=("--sim", "--tidb", "2"),

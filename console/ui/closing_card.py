@@ -300,7 +300,7 @@ def _describe_notice(outcome: FaultOutcome, record: FaultRecord) -> str:
 def _describe_reads(check: CheckState) -> str:
     if check.was_stale:
         return "with stale follower reads enabled: a healthy TiKV also fails this check"
-    return "with leader reads"
+    return "with strongly consistent reads"
 
 
 def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:

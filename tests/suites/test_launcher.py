@@ -205,7 +205,7 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
         async with open_app(session, size=(80, 24)) as ui:
             await start_test(session, "store-kill")
             ui.app.tick()
-            while not any(row.phase == "rejoining" for row in session.view().checklist.rows):
+            while not any(row.phase == "recovering" for row in session.view().checklist.rows):
                 ui.app.post_message(Key(rng.choice(keys), None))
                 await asyncio.sleep(0.4)
             assert not ui.app.error_places, "the UI caught an exception"

@@ -15,7 +15,7 @@ NOT_MEASURED = "Client impact was not measured."
 OTHERS_NOT_MEASURED = "Other clients were not measured."
 REPORTED_ELSEWHERE = "Client impact is reported under another incident."
 STALLED_ELSEWHERE = "Clients are still stalled. The stall is reported under another incident."
-DURING_ANOTHER = "during another fault"
+SEE_OTHER_INCIDENT = "see other incident"
 MAX_NOISE_SHARE = 0.1  # a rate this close to the baseline is displayed as the baseline
 MIN_TRICKLE_SHARE = 0.03  # a stall with this much of the baseline throughput is described as partial
 _SUBJECT_BY_SOURCE = {
@@ -69,7 +69,7 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
         names_clients: If False, the subject "clients" is omitted because the context already names them.
     """
     if summary.is_elsewhere:
-        return DURING_ANOTHER
+        return SEE_OTHER_INCIDENT
     blocked = summary.find_longest(ImpactType.BLOCKED)
     effects = _list_effects(summary, is_final=is_final)
 
@@ -184,7 +184,7 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]
         sentences += effects
 
     if summary.is_shared:
-        sentences.append("Another fault was active at the same time.")
+        sentences.append("Another incident overlapped this one.")
     return [sentence for sentence in sentences if sentence]
 
 

@@ -21,7 +21,7 @@ def list_facts(report: ClusterReport) -> list[tuple[str, str]]:
     facts = [
         ("Cluster", f"{name}: {summarize_topology(report.servers)}"),
         ("Workload", f"{report.workload}, and a consistency check on its own test data"),
-        ("Pass", f"service returns within {report.rto_s:g}s, also on rejoin, and no write is lost"),
+        ("Pass", f"service returns within {report.rto_s:g}s, also after the revert, and no write is lost"),
     ]
     if assumption := describe_assumption(report):
         facts.append(("Assumes", assumption))

@@ -29,7 +29,7 @@ _FAILURE_BY_CHECK = {
     "revert-completed": "not reverted",
     "command-succeeded": "command failed",
     CRASH_CHECK: "server crashed",
-    REJOIN_CHECK: "rejoin failed",
+    REJOIN_CHECK: "not recovered",
 }
 _SCOPE_BY_CHECK = {
     TRANSACTIONS_CHECK: "PD timestamps, not client requests",
@@ -119,10 +119,10 @@ def _find_deciding_figure(result: ScenarioResult, rto_s: float) -> _Figure:
         figures = {
             RECOVERY_CHECK: recovery,
             HANG_CHECK: recovery,
-            TRANSACTIONS_CHECK: _Figure("no TSO", max(measurement.blocked_s, measurement.rejoin_blocked_s)),
+            TRANSACTIONS_CHECK: _Figure("txns blocked", max(measurement.blocked_s, measurement.rejoin_blocked_s)),
             WRITES_CHECK: _Figure("writes stalled", result.data.write_gap_s),
             READS_CHECK: _Figure("reads stalled", measurement.probe_stall_s),
-            REJOIN_CHECK: _Figure("down on rejoin", measurement.rejoin_interruption.at_least_s),
+            REJOIN_CHECK: _Figure("down after revert", measurement.rejoin_interruption.at_least_s),
         }
         figure = recovery if has_passed else figures.get(check.name)
         if figure is not None and figure.seconds is not None and (figure.seconds <= rto_s) == has_passed:
@@ -165,7 +165,7 @@ def _list_effects(measurement: ScenarioMeasurement) -> list[str]:
     if measurement.slow_tail_s:
         effects.append(f"slowed {measurement.slow_tail_s:.0f}s")
     if measurement.blocked_s:
-        effects.append(f"no TSO {measurement.blocked_s:.0f}s")
+        effects.append(f"txns blocked {measurement.blocked_s:.0f}s")
     if measurement.errors:
         effects.append(("≥" if measurement.tool_down_s else "") + pluralize(measurement.errors, "error"))
     return effects or ["slowed" if measurement.has_impact or measurement.failover.at_least_s else "no impact"]
@@ -177,7 +177,7 @@ def _describe_impact(measurement: ScenarioMeasurement | None) -> str:
     text = ", ".join(_list_effects(measurement))
     if codes := describe_error_codes(measurement.error_codes):
         text += f" ({codes})"
-    return f"{text}; on rejoin: {measurement.rejoin}" if measurement.rejoin else text
+    return f"{text}; after the revert: {measurement.rejoin}" if measurement.rejoin else text
 
 
 def _list_columns(result: ScenarioResult) -> Facts:
@@ -189,10 +189,17 @@ def _list_columns(result: ScenarioResult) -> Facts:
         lowest = None
     return (
         ("target", result.target),
-        ("errors", f"{'≥' if measurement.tool_down_s else ''}{measurement.errors:,}"),
+        ("errors", _format_errors(measurement)),
         ("min rate", NO_VALUE if lowest is None else f"{lowest:.0f}%"),
-        ("rejoin stall", _format_rejoin(measurement)),
+        ("stall after revert", _format_rejoin(measurement)),
     )
+
+
+def _format_errors(measurement: ScenarioMeasurement) -> str:
+    """A load tool counts no errors while it is down, so its count is then only a lower bound."""
+    if not measurement.tool_down_s:
+        return f"{measurement.errors:,}"
+    return f"≥{measurement.errors:,}" if measurement.errors else "unknown"
 
 
 def _format_outage(outage: Bounds) -> str:

@@ -46,7 +46,7 @@ def list_details(result: ScenarioResult, *, with_impact: bool = True) -> list[st
         downtime = format_duration(measurement.tool_down_s)
         details.append(f"Not measured for {downtime}: {measurement.tool_failure}, and was restarted.")
     if with_impact and measurement.rejoin:
-        details.append(f"On rejoin: {measurement.rejoin}.")
+        details.append(f"After the revert: {measurement.rejoin}.")
     return details
 
 

@@ -38,7 +38,7 @@ def test_fault_during_existing_stall_is_reported_as_overlapping() -> None:
     impact = measure_impact(build_cluster([0] * 20 + [100] * 10), DURING_FAULT)
     summaries = summarize_faults(impact, [FaultSpan("first", FAULT_AT), FaultSpan("second", FAULT_AT + 8)])
     assert summarize_impact(summaries["first"]) == "clients stalled 20s"
-    assert summarize_impact(summaries["second"]) == "during another fault"
+    assert summarize_impact(summaries["second"]) == "see other incident"
 
 
 def test_stall_attribution_persists_after_fault_record_closes() -> None:

@@ -6,7 +6,7 @@ from console.model.sql.database_time import Wait
 from console.model.sql.sql_causes import Layer
 from console.model.sql.sql_evidence import SqlMetric, SqlRates
 from console.monitor.impact.attribution import FaultSpan, summarize_faults
-from console.monitor.impact.impact_text import DURING_ANOTHER, summarize_impact
+from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT, summarize_impact
 from console.monitor.impact.sql_text import describe_database_time
 from tests.support.impact import measure_impact
 
@@ -23,7 +23,7 @@ def summarize_both(cluster) -> dict:
 @pytest.mark.parametrize(
     ("percent_later", "words", "stalled_s"),
     [
-        pytest.param(0, DURING_ANOTHER, None, id="still stopped"),
+        pytest.param(0, SEE_OTHER_INCIDENT, None, id="still stopped"),
         pytest.param(100, "QPS did not drop", 0, id="restarted"),
     ],
 )

@@ -292,7 +292,7 @@ async def test_external_incident_is_listed_without_detection_time() -> None:
     async with open_app(view=view, size=(160, 48)) as driver:
         assert re.search(
             r"kill tikv0 detected in 0.\ds · clients stalled \d+s.*"
-            r"· pause pd0 not injected here · during another fault",
+            r"· pause pd0 not injected here · see other incident",
             read_body(driver.read_text("#faults")),
         )
 

@@ -44,7 +44,7 @@ def test_card_lists_each_fault_with_its_measurements() -> None:
     assert rows[4].startswith("· 2 pause pd0 ")
     assert rows[4].endswith("unaffected")
     assert rows[-3].endswith("no violation")
-    assert rows[-2] == "Checked throughout faults 1 and 2, with leader reads"
+    assert rows[-2] == "Checked throughout faults 1 and 2, with strongly consistent reads"
 
 
 def read_card(*records: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
@@ -75,7 +75,10 @@ def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
     rows = read_card(*faults, checks=(first, replace(second, was_stale=True)))
     text = " ".join(rows)
 
-    assert "Data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
+    assert (
+        "Data throughout fault 1 and during part of fault 2, with strongly consistent reads; 9 operations checked"
+        in text
+    )
     assert any(row.startswith("throughout fault 6, with stale follower reads") for row in rows)
     assert "faults 3 to 5: not checked" in rows
 

@@ -1,0 +1,15 @@
+"""Test the wording of a scenario's result row."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.suites.cluster.rows import _format_errors
+from console.util.structs import replace
+
+from .builders import measure
+
+
+@pytest.mark.parametrize(("errors", "tool_down_s", "text"), [(0, 0, "0"), (7, 5, "≥7"), (0, 5, "unknown")])
+def test_error_count_is_a_lower_bound_if_the_load_tool_was_down(errors: int, tool_down_s: float, text: str) -> None:
+    assert _format_errors(replace(measure([100] * 10), errors=errors, tool_down_s=tool_down_s)) == text
