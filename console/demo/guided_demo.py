@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from console.faults.safety.write_consent import suggest_config_remedy
 from console.model.application import Period
-from console.model.clients.builtin_load import DEFAULT_RATE, LoadRequest
 from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
@@ -285,20 +284,11 @@ class GuidedDemo:
                 return False
             self._stage.print_line(f"load on: {tool.command.name}")
         elif self._needs_built_in_load():
-            message = await self._session.operations.set_load(on=True, request=self._choose_load())
+            is_sql = has_tidb(self._session.view().cluster)
+            request = self._session.builtin_load.choose_demo_request() if is_sql else None
+            message = await self._session.operations.set_load(on=True, request=request)
             self._stage.print_line(suggest_config_remedy(message))
         return True
-
-    def _choose_load(self) -> LoadRequest | None:
-        """Give a simulated SQL cluster the rate of a real lab, instead of the low one that keeps its tests fast.
-
-        The console simulates every statement, so a faster clock gets a lower rate for the same CPU time.
-        """
-        resources = self._session.resources
-        if not resources.embedded or not has_tidb(self._session.cluster):
-            return None
-        affordable_rate = round(DEFAULT_RATE / max(1.0, resources.clock.speed))
-        return LoadRequest(rate=max(affordable_rate, self._session.builtin_load.default_rate))
 
     def _needs_built_in_load(self) -> bool:
         if self._session.application.settings is not None:

@@ -32,7 +32,6 @@ from console.model.observation import Reach
 from console.model.session.session_api import RefusedError
 from console.model.view import Chapter, Mode, View
 from console.session.live import Session
-from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic
 
 CHAPTERS = load_scripts()["store-kill"].chapter
@@ -166,7 +165,7 @@ class DemoSession:
         reverted, self.live = self.live, []
         return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in reverted)
 
-    async def set_load(self, on: bool) -> str:
+    async def set_load(self, on: bool, request: object = None) -> str:
         self.load_on = on
         return "load is on"
 
@@ -506,10 +505,3 @@ def test_skipping_every_wait_is_not_a_deviation() -> None:
 
     demo = run_in_virtual_time(present())
     assert demo.deviations == []
-
-
-@pytest.mark.thorough
-def test_simulated_sql_demo_serves_the_rate_of_a_real_lab() -> None:
-    script = load_scripts()["store-kill"]
-    played = play_demo(replace(script, chapter=script.chapter[:2]), 1, tidb=2)
-    assert "throughput is 200 ops/s" in [line for _, _, line in played.lines]

@@ -16,6 +16,7 @@ from console.model.health.component_status import UNSEEN
 from console.model.impact_periods import Source
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.session.game_master import GAME_MASTER as GAME_MASTER
+from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 from tests.support.results import format_session
 
@@ -196,3 +197,10 @@ def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pyt
 def test_recording_refuses_a_kubernetes_cluster(tmp_path: Path) -> None:
     with pytest.raises(CommandError, match="requires a simulated cluster"):
         demo.main(["--record", str(tmp_path / "demo.cast"), "--kube", "lab"], standalone_mode=False)
+
+
+@pytest.mark.thorough
+def test_simulated_sql_demo_serves_the_rate_of_a_real_lab() -> None:
+    script = load_scripts()["store-kill"]
+    played = play_demo(replace(script, chapter=script.chapter[:2]), 1, tidb=2)
+    assert "throughput is 200 ops/s" in [line for _, _, line in played.lines]

@@ -14,6 +14,7 @@ from msgspec.structs import asdict
 from console.faults.cross_platform.builtin_load import read_builtin_load
 from console.faults.revert.watchdog_process import LOG_NAME
 from console.model.clients.builtin_load import (
+    DEFAULT_RATE,
     LOAD_RUN_SUFFIX,
     BuiltinLoadState,
     LoadPhase,
@@ -63,6 +64,16 @@ class LoadController(ClientController[BuiltinLoadState]):
         actor = self._resources.actor
         is_shared = actor is not None and actor.lab.shares_console_host and has_tidb(self._resources.pipeline.cluster)
         return choose_default_rate(os.cpu_count() if is_shared else None)
+
+    def choose_demo_request(self) -> LoadRequest | None:
+        """Give a simulated SQL cluster the rate of a real lab, instead of the low one that keeps its tests fast.
+
+        The console simulates every statement, so a faster clock gets a lower rate for the same CPU time.
+        """
+        if not self._resources.embedded:
+            return None
+        affordable_rate = round(DEFAULT_RATE / max(1.0, self._resources.clock.speed))
+        return LoadRequest(rate=max(affordable_rate, self.default_rate))
 
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
         """Return (workload, rate, is_raw) from the request, falling back to the previous one, then the settings."""

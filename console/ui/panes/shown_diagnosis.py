@@ -83,7 +83,8 @@ def _is_outlasted(run: DiagnosisRun, view: View) -> bool:
 
 def has_later_impact(record: FaultRecord, view: View) -> bool:
     """Return whether clients have had an impact since a record ended that does not belong to it."""
-    ended = max([record.ended or record.began, *(each.incident.ended or 0.0 for each in record.incidents)])
+    ends = (record.ended, record.healthy, *(each.incident.ended for each in record.incidents))
+    ended = max(filter(None, ends), default=record.began)
     return not all(_is_attributed(period, record) for period in _list_impact_after(view, ended))
 
 
