@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 LIST_TIMEOUT_S = 10.0
 LOSS_TIMEOUT_S = 3.0  # The engine may report an exit after PD has responded.
 ELECTION_MARGIN_S = 10.0  # Extra time after the longest election for PD to list the new leaders.
-_WHY_LATER = "Clients can recover sooner, because this includes the slowest region and its report to PD."
 
 
 async def show_elections(session: Session, stage: DemoStage, part: ScriptChapter) -> None:
@@ -51,5 +50,5 @@ async def _follow_elections(session: Session, stage: DemoStage) -> None:
     if await stage.wait_until(lambda: not count_leaderless(), settings.max_election_s + ELECTION_MARGIN_S):
         record = session.view().latest_record
         after = f", {session.now() - record.began:.0f}s after the fault" if record is not None else ""
-        stage.show_caption(f"PD lists a leader for every region again{after}. {_WHY_LATER}")
+        stage.show_caption(f"PD lists a new leader for the slowest region{after}; clients can recover sooner.")
         stage.print_line(f"new leaders elected and reported to PD{after}")

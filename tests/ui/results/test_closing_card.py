@@ -35,9 +35,10 @@ STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6
 @pytest.mark.thorough
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
-    rows = [" ".join(row.split()) for row in format_session(view).splitlines()]
+    note, _, *rows = (" ".join(row.split()) for row in format_session(view).splitlines())
     stalled_s = view.verdicts[view.fault_records[0].incident].stalled_s
 
+    assert note.startswith("Times a stall is measured on client throughput")
     assert rows[0] == "SUMMARY 2 faults on a simulated TiKV cluster of 3 stores SIMULATED"
     assert rows[3].startswith("· 1 kill tikv1 0.1s 22s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
