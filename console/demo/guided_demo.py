@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from console.faults.safety.write_consent import suggest_config_remedy
 from console.model.application import Period
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
 from console.model.exit_codes import ExitCode
@@ -283,7 +284,10 @@ class GuidedDemo:
                 return False
             self._stage.print_line(f"load on: {tool.command.name}")
         elif self._needs_built_in_load():
-            self._stage.print_line(suggest_config_remedy(await self._session.operations.set_load(on=True)))
+            is_sql = has_tidb(self._session.view().cluster)
+            request = self._session.builtin_load.choose_demo_request() if is_sql else None
+            message = await self._session.operations.set_load(on=True, request=request)
+            self._stage.print_line(suggest_config_remedy(message))
         return True
 
     def _needs_built_in_load(self) -> bool:

@@ -165,7 +165,7 @@ class DemoSession:
         reverted, self.live = self.live, []
         return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in reverted)
 
-    async def set_load(self, on: bool) -> str:
+    async def set_load(self, on: bool, request: object = None) -> str:
         self.load_on = on
         return "load is on"
 

@@ -35,16 +35,17 @@ STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6
 @pytest.mark.thorough
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
-    rows = [" ".join(row.split()) for row in format_session(view).splitlines()]
+    note, _, *rows = (" ".join(row.split()) for row in format_session(view).splitlines())
     stalled_s = view.verdicts[view.fault_records[0].incident].stalled_s
 
+    assert note.startswith("Times a stall is measured on client throughput")
     assert rows[0] == "SUMMARY 2 faults on a simulated TiKV cluster of 3 stores SIMULATED"
     assert rows[3].startswith("· 1 kill tikv1 0.1s 22s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f}s")
     assert rows[4].startswith("· 2 pause pd0 ")
     assert rows[4].endswith("unaffected")
     assert rows[-3].endswith("no violation")
-    assert rows[-2] == "Checked throughout faults 1 and 2, with leader reads"
+    assert rows[-2] == "Checked throughout faults 1 and 2, with strongly consistent reads"
 
 
 def read_card(*records: FaultRecord, checks: tuple[CheckState, ...] = ()) -> list[str]:
@@ -75,7 +76,10 @@ def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
     rows = read_card(*faults, checks=(first, replace(second, was_stale=True)))
     text = " ".join(rows)
 
-    assert "Data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
+    assert (
+        "Data throughout fault 1 and during part of fault 2, with strongly consistent reads; 9 operations checked"
+        in text
+    )
     assert any(row.startswith("throughout fault 6, with stale follower reads") for row in rows)
     assert "faults 3 to 5: not checked" in rows
 
