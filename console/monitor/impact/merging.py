@@ -113,7 +113,11 @@ def _add_probed(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[I
     ]
     if not parts or not all(each.is_end_unknown for each in parts[:-1]):
         return [*periods, probed]
-    span = Period(probed.began, parts[-1].ended)
+    # The client may have stalled right after its last report, before the probes noticed.
+    holes = (
+        each.began for each in periods if each.type in _UNMEASURED_TYPES and each.began < probed.began < each.ended
+    )
+    span = Period(max(min(holes, default=probed.began), probed.began - MIN_MISSED_S), parts[-1].ended)
     stall = replace(
         parts[-1],
         began=span.began,

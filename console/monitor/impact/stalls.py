@@ -198,7 +198,8 @@ def _estimate_span(samples: Samples, low: range) -> Period:
 
     before = samples[max(0, low.start - 2) : low.start]
     began -= sum(sample.missed_s for sample in samples[low.start : first])
-    began -= _measure_edge(list(reversed(before)))
+    lead_s = _measure_edge(list(reversed(before)))
+    began -= lead_s
     if low.stop == len(samples):  # the stall is ongoing
         return Period(began, samples[-1].ended)
 
@@ -207,8 +208,10 @@ def _estimate_span(samples: Samples, low: range) -> Period:
     if samples[last].is_in_outage and 0 < final.ended - samples[last].ended <= HOLD_S:
         return Period(began, samples[last].ended + samples[last + 1].missed_s)  # An outage ends with its first success.
     ended = final.ended if last == low[-1] else final.began + final.missed_s
-    ended += _measure_edge(after)
-    return Period(began, ended)
+    tail_s = _measure_edge(after)
+    if not gap_indexes and len(low) == 1:  # A stall across both edges would have left this sample empty.
+        return Period(began, ended) if lead_s >= tail_s else Period(began + lead_s, ended + tail_s)
+    return Period(began, ended + tail_s)
 
 
 def _measure_edge(outward: Samples) -> float:

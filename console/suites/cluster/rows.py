@@ -143,7 +143,8 @@ def _measure_recovery(measurement: ScenarioMeasurement, rto_s: float) -> _Figure
     seconds = max(measurement.recovery_s, measurement.failover.at_least_s, blocked_s)
     impact_s = measurement.longest_wait_s if _has_long_wait(measurement) else measurement.outage_s
     if impact_s and max(seconds, impact_s) <= rto_s and abs(seconds - impact_s) <= SAME_OUTAGE_S:
-        return _Figure(clients, impact_s)
+        is_bound = impact_s == measurement.outage_s > measurement.outage.at_least_s
+        return _Figure(clients, min(rto_s, math.ceil(impact_s)) if is_bound else impact_s)
     if impact_s and seconds > impact_s + SAME_OUTAGE_S:  # The stall began late, or other impact followed it.
         clients += f" of {format_figure(seconds, rto_s)}"
     return _Figure(clients, seconds)

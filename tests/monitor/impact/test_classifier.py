@@ -65,7 +65,8 @@ NORMAL = [100] * 6
         pytest.param([0] * 9 + [40] * 5 + [25, 40] + NORMAL, "clients stalled 9s, slowed 7s", id="dip in the tail"),
         pytest.param([0] * 9 + [60, 60] + NORMAL, "clients stalled 9s, slowed 2s", id="short tail"),
         pytest.param([70, 0, 12, 100, 100], "clients stalled 2s", id="0.3s + 1s + 0.88s missed"),
-        pytest.param([45, 15, 40, 100, 100], "clients stalled 2s", id="0.55s + 0.85s + 0.6s missed"),
+        pytest.param([30, 15, 100, 100], "clients stalled 2s", id="0.7s + 0.85s missed"),
+        pytest.param([45, 15, 40, 100, 100], "clients slowed by 67% for 3s", id="served in every second"),
         pytest.param([50] * 5 + NORMAL, "clients slowed by 50% for 5s", id="half the baseline"),
         pytest.param(
             [25, 35, 28, 32, 27, 33, 29, 31] * 3 + NORMAL, "clients slowed by 70% for 24s", id="hovers around 30%"

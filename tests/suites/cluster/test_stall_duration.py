@@ -32,6 +32,11 @@ def test_bound_covers_the_gap_of_a_tool_that_keeps_crashing(seed: int) -> None:
     assert outage.at_least_s <= gap_s <= outage.at_most_s + 1e-6 <= gap_s + 1
 
 
+@pytest.mark.parametrize(("percents", "stall_s"), [([45, 25, 65], 0), ([45, 0, 65], 1.9), ([20, 20], 1.6)])
+def test_dip_is_a_stall_only_if_its_missing_work_can_be_contiguous(percents: list[int], stall_s: float) -> None:
+    assert measure([*percents, *[100] * 20]).outage_s == pytest.approx(stall_s)
+
+
 def test_stall_across_a_tool_restart_is_one_period() -> None:
     """Read probes see the stall while the tool is down. Its remainder must not become a second, shorter stall."""
     cluster = build_cluster([0] * 17 + [100] * 20)

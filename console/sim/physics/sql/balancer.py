@@ -20,6 +20,7 @@ FALL_CHECKS = 3
 CONNECT_RETRIES = 2  # on the same server, because there is no `option redispatch`
 CONNECT_TIMEOUT_S = 2.0
 TURNAROUND_S = 1.0  # the pause after a refused connection
+CLOSE_CHECK_S = 0.1
 ACCEPTING_STATES = (ConnectionState.OK, ConnectionState.SILENT)  # The kernel accepts for a frozen process.
 REFUSING_STATES = (ConnectionState.REFUSED, ConnectionState.GONE)
 
@@ -30,6 +31,14 @@ class _Backend:
     is_up: bool = True
     contrary_checks: int = 0  # consecutive results that contradict `is_up`
     connections: list[SqlConnection] = field(default_factory=list)
+
+
+async def _wait_while_open(connection: SqlConnection, seconds: float) -> None:
+    """Wait, unless the proxy closes the connection first. `shutdown-sessions` also ends those that are connecting."""
+    for _ in range(round(seconds / CLOSE_CHECK_S)):
+        if connection.is_closed:
+            return
+        await TimelineWait(CLOSE_CHECK_S)
 
 
 class LoadBalancer:
@@ -73,9 +82,9 @@ class LoadBalancer:
             if state in ACCEPTING_STATES or not connection.is_open:
                 return
             if state not in REFUSING_STATES:
-                await TimelineWait(CONNECT_TIMEOUT_S)
+                await _wait_while_open(connection, CONNECT_TIMEOUT_S)
             elif retries_left:
-                await TimelineWait(TURNAROUND_S)
+                await _wait_while_open(connection, TURNAROUND_S)
         raise SqlError(ErrorCode.CONNECTION_LOST)
 
     def _start_check(self, backend: _Backend) -> None:
