@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED
-from console.model.checks import CheckResult, CheckStatus, check_crashes, check_reach, merge_results
+from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, check_crashes, check_reach, merge_results
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.consistency import Verdict
 from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, GateResult, Run, Status
@@ -251,7 +251,7 @@ def _check_damage(state: RunState, verdicts: Sequence[CriterionVerdict]) -> Iter
     if verification is not None:
         faults = ", ".join(dict.fromkeys(f"{i.kind} on {i.component}" for i in state.injections)) or "the method"
         reason = f"the verify command failed after {faults}: {verification.describe()}"
-        yield CheckResult("data-intact", CheckStatus.FAIL, reason)
+        yield CheckResult(DATA_CHECK, CheckStatus.FAIL, reason)
     crashes = check_crashes(state.crashes)
     yield replace(crashes, explanation=f"the server {crashes.clause}") if state.crashes else crashes
     for verdict in verdicts:

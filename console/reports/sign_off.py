@@ -63,10 +63,11 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
     """Return the document. `problem` says why the command did not finish."""
     verdict = histories[0].verdict if len(histories) == 1 else describe_verdict(histories)
     tone = TONES[find_worst(each.status for each in histories)]
-    simulated = [each for each in histories if each.last.mode == Mode.SIMULATED]
+    has_simulated = any(each.last.mode == Mode.SIMULATED for each in histories)
+    simulated_subject = "This test" if len(histories) == 1 else "A test marked as simulated"
     untested = {name for each in histories for name in _list_untested(each)}
     caveats = (
-        f"{'This test' if len(histories) == 1 else 'A test marked as simulated'} {_SIMULATED}." if simulated else "",
+        f"{simulated_subject} {_SIMULATED}." if has_simulated else "",
         *(text for each in histories for text in _summarize_history(each, is_named=len(histories) > 1)),
         f"{pluralize(len(untested), 'scenario')} did not run in at least one test; see “Not tested”."
         if untested

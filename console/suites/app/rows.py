@@ -36,10 +36,11 @@ def build_row(
     if trial.rollback is not Outcome.COMPLETE:
         verdict = f"REVERT {trial.rollback.value}"
         status = CheckStatus.FAIL
+    effects = trial.list_effects()
     summary = ResultSummary(
         status=status,
         verdict=f"{verdict}: {format_sentence(trial.reason)}",
-        client_impact=", ".join(trial.list_effects()),
+        client_impact=", ".join(effects),
         data="not checked" if trial.data == NOT_VERIFIED else trial.data.summarize(),
         advice=(replace(build_advice(trial), why=""), *advise_on_hang(trial, proxy)),
     )
@@ -47,7 +48,7 @@ def build_row(
     lag_s = _find_deciding_lag(trial, within_s)
     return ChecklistRow(
         name=trial.fault,
-        clients=clients if lag_s is None else trial.list_effects()[0],
+        clients=clients if lag_s is None else effects[0],
         figure="" if lag_s is None else _format_lag(trial, lag_s, within_s),
         figure_s=lag_s,
         columns=tuple(_list_columns(trial)),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from console.faults.cross_platform.process import PROBABLY_KILLED, STILL_LEADER
-from console.model.checks import LOCATION_CHECK, CheckResult, CheckStatus, check_reach, merge_results
+from console.model.checks import DATA_CHECK, LOCATION_CHECK, CheckResult, CheckStatus, check_reach, merge_results
 from console.model.component import format_names
 from console.model.vocabulary import FaultType
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS
@@ -143,7 +143,7 @@ def _check_command(command: CommandResult) -> CheckResult:
 
 
 def _check_data(data: DataResult) -> CheckResult:
-    name = "data-intact"
+    name = DATA_CHECK
     detail = data.detail.removesuffix(".") or "the check did not finish"
     if data.verdict is DataVerdict.INTACT:
         return CheckResult(name, CheckStatus.PASS)

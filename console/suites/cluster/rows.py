@@ -6,7 +6,7 @@ import math
 from typing import NamedTuple
 
 from console.model.application import Period
-from console.model.checks import CRASH_CHECK, CheckResult, CheckStatus, merge_results
+from console.model.checks import CRASH_CHECK, DATA_CHECK, CheckResult, CheckStatus, merge_results
 from console.model.fault import Outcome
 from console.model.result_summary import Advice, ResultSummary
 from console.model.results.checklist import ChecklistRow, Facts, ScenarioChart, format_figure
@@ -25,7 +25,7 @@ from .summary import list_details
 NO_VALUE = "-"
 SAME_OUTAGE_S = 1.5  # With one-second samples, a recovery time this close to the stall is the same measurement.
 _FAILURE_BY_CHECK = {
-    "data-intact": "writes lost",
+    DATA_CHECK: "writes lost",
     "revert-completed": "not reverted",
     "command-succeeded": "command failed",
     CRASH_CHECK: "server crashed",

@@ -24,6 +24,7 @@ from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
+from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT
 from console.ui.formatting import SteadyFigures, format_seconds
 from console.ui.status_labels import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad
@@ -127,7 +128,7 @@ def describe_client_impact(record: FaultRecord) -> Figure:
             subject = "reads" if period.source is Source.PROBES else period.source.subject
             return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
     if impact.is_elsewhere:
-        return Figure(UNKNOWN_FIGURE, "see other incident", "dim")
+        return Figure(UNKNOWN_FIGURE, SEE_OTHER_INCIDENT, "dim")
     if not impact.is_complete:
         return Figure(UNKNOWN_FIGURE, "not measured", "dim")
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
