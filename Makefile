@@ -46,7 +46,7 @@ bystander: .venv/dev.stamp ## Measure monitoring overhead on real servers (PROGR
 	@$(foreach check,$(CHECKS),$(BIN)/python -m tests.tools.$(check) $(PROGRAMS) $(ARGS) &&) true
 
 eval-quick: .venv/run.stamp ## Evaluate diagnosis accuracy on the simulator
-	@$(BIN)/python -m console eval --quick $(ARGS)
+	@$(BIN)/python -m console dev eval --quick $(ARGS)
 
 # Failing inputs are saved in tests/fuzz/corpus.
 MINUTES := 10
@@ -77,7 +77,7 @@ screenshots: .venv/dev.stamp ## Regenerate screenshots and the GIF (requires Dej
 	@$(BIN)/python -m tests.tools.screenshots
 
 nettools: .venv/run.stamp ## Build the fault helper image
-	@$(BIN)/python -m console nettools $(ARGS)
+	@$(BIN)/python -m console dev nettools $(ARGS)
 
 lock: ## Update lock files after editing pyproject.toml (requires uv)
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -o requirements.lock pyproject.toml

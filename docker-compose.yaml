@@ -12,10 +12,23 @@ x-labels: &labels
   chaos-console.environment: "lab"
   chaos-console.data: "${LAB_DATA:-raw}"  # "raw" lets the built-in workload replace go-ycsb.
 
+# Compose copies `proxies` from the user's Docker config into every container. The servers would then call each other through
+# that proxy, which cannot resolve their names. A service that sets its own `environment` must merge these values into it.
+x-no-proxy: &no-proxy
+  HTTP_PROXY: ""
+  HTTPS_PROXY: ""
+  FTP_PROXY: ""
+  ALL_PROXY: ""
+  http_proxy: ""
+  https_proxy: ""
+  ftp_proxy: ""
+  all_proxy: ""
+
 x-pd: &pd
   image: "${PD_IMAGE:-pingcap/pd:v8.5.8}"
   # All members share an alias because old go-ycsb builds accept only one address.
   networks: { lab: { aliases: ["${LAB_DATA:-}pds"] } }
+  environment: *no-proxy
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
@@ -40,6 +53,10 @@ x-tikv-toml: &tikv-toml |
   [rocksdb]
   max-open-files = 1024
   max-background-jobs = 2
+  [rocksdb.defaultcf]
+  write-buffer-size = "32MB"
+  [rocksdb.writecf]
+  write-buffer-size = "32MB"
   [raftdb]
   max-open-files = 1024
   [raft-engine]
@@ -78,6 +95,7 @@ x-tikv: &tikv
 x-observability: &observability
   profiles: [observability]
   networks: [lab]
+  environment: *no-proxy
   restart: "no"
   mem_limit: 256m
 
@@ -121,19 +139,19 @@ services:
 
   tikv0:
     <<: *tikv
-    environment: { NAME: tikv0, TIKV_TOML: *tikv-toml }
+    environment: { <<: *no-proxy, NAME: tikv0, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv0:/data"]
     ports: ["127.0.0.1:${TIKV0_STATUS_PORT:-20180}:20180", "127.0.0.1:${TIKV0_PORT:-20160}:20160"]
   tikv1:
     <<: *tikv
-    environment: { NAME: tikv1, TIKV_TOML: *tikv-toml }
+    environment: { <<: *no-proxy, NAME: tikv1, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv1:/data"]
     ports: ["127.0.0.1:${TIKV1_STATUS_PORT:-21180}:20180", "127.0.0.1:${TIKV1_PORT:-21160}:20160"]
   tikv2:
     <<: *tikv
-    environment: { NAME: tikv2, TIKV_TOML: *tikv-toml }
+    environment: { <<: *no-proxy, NAME: tikv2, TIKV_TOML: *tikv-toml }
     depends_on: [pd0, pd1, pd2]
     volumes: ["${LAB_DATA:-}tikv2:/data"]
     ports: ["127.0.0.1:${TIKV2_STATUS_PORT:-22180}:20180", "127.0.0.1:${TIKV2_PORT:-22160}:20160"]
@@ -147,6 +165,7 @@ services:
     mem_limit: 512m
     depends_on: [tikv0, tikv1, tikv2]
     environment:
+      <<: *no-proxy
       # Batching is disabled because some builds never reconnect to a restarted store when it is on.
       # The key prefix is short because an encoded region boundary separates raw keys only by their first 8 bytes.
       COMMON: >-
@@ -165,6 +184,7 @@ services:
     image: "${TIDB_IMAGE:-pingcap/tidb:v8.5.8}"
     profiles: [tidb]
     networks: [lab]
+    environment: *no-proxy
     labels: *labels
     restart: "no"
     stop_grace_period: 30s
@@ -188,6 +208,7 @@ services:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: grafana }
     environment:
+      <<: *no-proxy
       # Access is anonymous and read-only. Login is disabled, so there is no password to guess.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
@@ -204,14 +225,14 @@ services:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: alloy }
     command: run --storage.path=/var/lib/alloy/data --disable-reporting /etc/alloy/config.alloy
-    environment: { PROJECT: "${COMPOSE_PROJECT_NAME:-chaos-console}" }
+    environment: { <<: *no-proxy, PROJECT: "${COMPOSE_PROJECT_NAME:-chaos-console}" }
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock:ro
       - "${CONSOLE_DATA:-console-data}:/console:ro"
   traefik:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: traefik }
-    environment: { DOMAIN: "${DOMAIN:-localhost}", TRAEFIK_USERS: "${TRAEFIK_USERS:-}" }
+    environment: { <<: *no-proxy, DOMAIN: "${DOMAIN:-localhost}", TRAEFIK_USERS: "${TRAEFIK_USERS:-}" }
     extra_hosts: ["host.docker.internal:host-gateway"]
     volumes: ["acme:/acme"]
     ports:
@@ -222,7 +243,7 @@ services:
     # Dev mode, for testing `vault:PATH#KEY`: in-memory storage and the root token below.
     image: hashicorp/vault:1.18.3
     command: server -dev -dev-listen-address=0.0.0.0:8200
-    environment: { VAULT_DEV_ROOT_TOKEN_ID: "${VAULT_TOKEN:-chaos-console}", SKIP_SETCAP: "1" }
+    environment: { <<: *no-proxy, VAULT_DEV_ROOT_TOKEN_ID: "${VAULT_TOKEN:-chaos-console}", SKIP_SETCAP: "1" }
     ports: ["127.0.0.1:${VAULT_PORT:-8200}:8200"]
 
 networks:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 import pytest
 
-from console.cli.main import COMMANDS, UNLISTED_COMMANDS, cli
+from console.cli.main import COMMANDS, cli
 from tests.tools.pages import DOCS_FOLDER, PAGES
 
 
@@ -15,7 +15,7 @@ def test_generated_page_is_current(name: str) -> None:
     assert (DOCS_FOLDER / name).read_text() == generate(), "regenerate it with `python -m tests.tools.pages`"
 
 
-@pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])
+@pytest.mark.parametrize("name", COMMANDS)
 def test_command_summary_matches_its_help(name: str) -> None:
     """Commands load lazily, so COMMANDS has a copy of each summary for the top-level help."""
     command = cli.get_command(click.Context(cli), name)

@@ -36,8 +36,10 @@ from console.monitor.observe.record import FlightRecord
 from console.monitor.state.client_metrics import workload as client_log
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
-from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
+from console.sim.evaluate.flight import FlightResult, ModeResult
+from console.sim.evaluate.matching import ScoredIncident
 from console.sim.evaluate.score import FlightScore, score_flight
+from console.sim.evaluate.staged_faults import STAGED_FAULTS
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
@@ -91,6 +93,13 @@ def test_every_kind_has_its_word() -> None:
     injectable = {kind for platform in PLATFORMS.values() for kind in platform.kinds}
     orphans = set(FaultType) - injectable - DIAGNOSIS_ONLY_TYPES
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
+
+
+def test_every_kind_can_be_simulated() -> None:
+    """A platform-independent fault runs its production code in the simulator."""
+    missing = {name for name, kind in ALL_KINDS.items() if not kind.is_platform_independent} - STAGED_FAULTS.keys()
+    missing.discard(FaultType.SCALE_OUT)  # It needs an engine to create a store.
+    assert not missing, f"{missing}: add a row to STAGED_FAULTS in console/sim/evaluate/staged_faults.py"
 
 
 @pytest.mark.parametrize("name", PLATFORMS)
@@ -152,7 +161,7 @@ def score_answers(fault: str, *diagnoses: str) -> FlightScore:
     """
     case = EvalCase(fault, fault, "store", "full", "target", seed=1, lasts_s=30.0, component="target", faults=(fault,))
     incidents = tuple(
-        FlightIncident(
+        ScoredIncident(
             opened=2.0,
             began=0.0,
             ended=None,

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import math
 import signal
-import sys
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -20,7 +17,7 @@ from console.model.platform import ClusterOption, OpenError, list_platform_names
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
 from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, has_source_changed, preload_modules
-from console.util.output_queue import queue_output
+from console.util.output_queue import queue_output, wait_for_output
 from console.util.own_process import calculate_beat_delay, list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
@@ -28,7 +25,6 @@ from console.util.thread_pool import install_thread_pool
 from console.util.virtual_time import run_in_virtual_time
 
 from .missing_config import mark_config_reported, warn_about_missing_config
-from .options.argument_aliases import RenamedOption
 from .options.option_groups import (
     DEFAULT_CLUSTER,
     Callback,
@@ -39,6 +35,7 @@ from .options.option_groups import (
     group_options,
 )
 from .output.help_text import WholeNumber, describe_range
+from .output.progress import show_progress
 from .output.standard_streams import get_exit_decision, set_exit_code
 
 if TYPE_CHECKING:
@@ -46,37 +43,12 @@ if TYPE_CHECKING:
     from console.session.options import Options
     from console.storage import Database
 
-SILENT_PERIOD_S = 2.0  # Progress is shown only after this long.
-UPDATE_PERIOD_S = 0.5
 MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
 MAX_TIDB_SERVERS = 9
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 read_only_option = click.option("--read-only", is_flag=True, help="Refuse all injections (exit 3).")
-
-
-@contextlib.contextmanager
-def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]:
-    """Show a progress percentage on stderr if it is a terminal. Yields a callback that takes the amount done."""
-    on_terminal = sys.stderr.isatty()
-    next_update = time.monotonic() + SILENT_PERIOD_S
-    is_shown = False
-
-    def update(done: float) -> None:
-        nonlocal next_update, is_shown
-        if not on_terminal or time.monotonic() < next_update:
-            return
-        next_update = time.monotonic() + UPDATE_PERIOD_S
-        is_shown = True
-        share = int(100 * done / total) if total else 100
-        print(f"\r{title}: {share:3}% (ctrl+c cancels)", end="", file=sys.stderr, flush=True)
-
-    try:
-        yield update
-    finally:
-        if is_shown:
-            print(file=sys.stderr)
 
 
 class CommandError(click.ClickException):
@@ -157,7 +129,6 @@ address_option = click.option(
     "--docker-host",
     "--address",
     "docker_host",
-    cls=RenamedOption,
     metavar="URL",
     help="Docker engine address.",
 )
@@ -520,6 +491,12 @@ def emit_json(value: Any) -> None:
     click.echo(json.dumps(clean_structure(value), indent=2, default=str))
 
 
+async def print_and_wait(text: str) -> None:
+    """Print a piece of a long output. Waiting until it is written keeps a slow reader from filling the queue."""
+    click.echo(text, nl=False)
+    await asyncio.to_thread(wait_for_output)
+
+
 def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     """Print rows as aligned plain-text columns under an uppercase header."""
     table = [list(head)]
@@ -540,13 +517,18 @@ def _count_cells(text: str) -> int:
     return cell_len(text)
 
 
-async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:
-    """Open the database and return the query's result. Raises CommandError on a storage error."""
+async def query_database(query: Callable[[Database], Awaitable[T]], title: str = "reading the database") -> T:
+    """Open the database and return the query's result. Raises CommandError on a storage error.
+
+    Args:
+        title: The progress line for a slow query. It must be empty if the query prints to the terminal.
+    """
     from console.storage import StorageError
     from console.storage.database import open_database
 
     try:
-        async with open_database(get_state_dir()) as db:
-            return await query(db)
+        with show_progress(title):
+            async with open_database(get_state_dir()) as db:
+                return await query(db)
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error

@@ -20,7 +20,7 @@ from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.output_queue import queue_output
-from console.util.own_process import expand_path_variables, pause_garbage_collection
+from console.util.own_process import allow_files_for, expand_path_variables, pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
 
@@ -107,30 +107,16 @@ COMMANDS_BY_SECTION = {
         "dev": ("cli.commands.dev:dev", "Evaluate diagnoses and advice, or build the helper image."),
     },
 }
-# Legacy top-level aliases for commands in the `dev` group.
-UNLISTED_COMMANDS = {
-    "eval": ("cli.commands.evaluate:evaluate", ""),
-    "nettools": ("platforms.docker.commands:nettools", ""),
-}
-
-
-def _merge_sections() -> dict[str, tuple[str, str]]:
-    commands = {}
-    for section in COMMANDS_BY_SECTION.values():
-        commands.update(section)
-    return commands
-
-
-COMMANDS = _merge_sections() | UNLISTED_COMMANDS
+COMMANDS = {name: entry for section in COMMANDS_BY_SECTION.values() for name, entry in section.items()}
 
 
 class LazyGroup(click.Group):
     """A command group that imports only the command being run."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the names of all commands, excluding legacy aliases."""
+        """Return the names of all commands, without importing them."""
         del ctx
-        return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
+        return list(COMMANDS)
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the tasks and core commands on one screen. With `--all`, list all commands, options and exit codes."""
@@ -233,6 +219,7 @@ def _check_data_access(ctx: click.Context) -> None:
 
 def run(arguments: list[str]) -> int:
     """Run a command line and return its exit code. Expected failures print one line on stderr, not a traceback."""
+    allow_files_for()
     expand_path_variables()
     arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.commands.run:run"))
     register_environment_secrets()
@@ -292,12 +279,21 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
             logging.getLogger(__name__).error("exiting after a source change", exc_info=error)
             click.echo(f"chaos-console: {RESTART_MESSAGE}", err=True)  # `_print_error` may import a module.
             return decision.code or ExitCode.NOT_RUN
+        if isinstance(error, UnicodeEncodeError) and (undecoded := _find_undecoded(arguments)):
+            _print_error(f"argument {undecoded!r} is not valid UTF-8; type it again in a UTF-8 terminal")
+            return decision.code or ExitCode.USAGE
         message = _describe_system_error(error)
         if message is None:
             raise
         logging.getLogger(__name__).error("exiting on a system error", exc_info=error)
         _print_error(message)
         return ExitCode.NOT_RUN
+
+
+def _find_undecoded(arguments: list[str]) -> str:
+    """Return the first argument with bytes that are not UTF-8. A path may have some, so only its use can fail."""
+    decoded = (os.fsencode(each).decode(errors="replace") for each in arguments)
+    return next((text for text, each in zip(decoded, arguments, strict=True) if text != each), "")
 
 
 def _describe_system_error(error: BaseException | None) -> str | None:

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Protocol
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
+from console.model.sql.app_traffic import MAX_ROUND_AGE_S
 from console.model.sql.sql_evidence import WINDOW_S, SqlMetric
+from console.model.vocabulary import Symptom
 from console.util.safe_output import clean_line
 
 from .common import CommandError
@@ -107,7 +109,7 @@ async def wait_for_reachability(session: Observer, timeout_s: float) -> None:
 
 
 async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERDICT_S) -> None:
-    """On a cluster with TiDB, wait until the SQL path looks healthy, or an incident on it has been explained."""
+    """On a cluster with TiDB, wait until the SQL path and its apps look healthy, or an incident is explained."""
     from console.model.clients.traffic_source import has_tidb
 
     def is_decided() -> bool:
@@ -134,7 +136,29 @@ async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERD
         has_errors = any(sample.increases.get(SqlMetric.ERRORS) for sample in sql.samples)
         return not has_errors and not any(each.values.get(SqlMetric.IN_FLIGHT) for each in scrapes)
 
+    # These are separate waits, because one routine error during the second would prolong the first by seconds.
     await session.wait_until(is_decided, min(timeout_s, MAX_SQL_VERDICT_S))
+    await session.wait_until(lambda: not _are_apps_pending(session), min(timeout_s, MAX_SQL_VERDICT_S))
+    if session.cluster.apps.list_down():
+        await session.wait_until(is_decided, min(timeout_s, MAX_JUDGING_S))
+
+
+def _are_apps_pending(session: Session) -> bool:
+    """Return whether the first count of the SQL apps is due, or an app's attempts fail and no incident reports it."""
+    from console.monitor.impact.app_state import AppState, evaluate_app
+
+    cluster = session.cluster
+    apps = cluster.apps
+    if cluster.sql.login_problem or apps.latest.problem:
+        return False
+    if apps.counted_at < 0:
+        has_login = any(not each.has_failed for each in cluster.sql.rounds[-1:]) or apps.latest.poll_s > 0
+        return has_login and cluster.t < MAX_ROUND_AGE_S
+    if any(name not in apps.loads for name in apps.latest.suspects):
+        return True
+    states = {evaluate_app(cluster, name) for name in apps.loads}
+    symptoms = (finding.symptom for each in session.diagnosed for finding in each.incident.findings)
+    return AppState.UNDECIDED in states or (AppState.DOWN in states and Symptom.APP_DOWN not in symptoms)
 
 
 def check_answered(view: View) -> None:

@@ -181,6 +181,3 @@ def _begin_run(script: Script, target: str) -> DemoRun:
     rerun_command = shlex.join(["chaos-console", "demo", "--scenario", script.name, *target_option])
     title = f"{script.name} on {target}" if target else script.title
     return DemoRun(script.name, title, script.blast_radius, rerun_command)
-
-
-DemoFailed = DemoFailedError  # Backward-compatible alias.

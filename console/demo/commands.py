@@ -135,7 +135,7 @@ NOTES_INDENT = 9  # Indent for the continuation lines of a note.
 @click.argument("name", required=False, metavar="[SCENARIO]", shell_complete=DEMO_SCENARIO)
 @click.option(
     "--scenario",
-    hidden=True,  # Legacy form of the SCENARIO argument.
+    hidden=True,  # An alias of the SCENARIO argument.
     metavar="NAME|FILE.toml",
     shell_complete=DEMO_SCENARIO,
 )

@@ -273,6 +273,7 @@ def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Pa
         slow_tail_s=None if impact is None or outage_s is None else round(impact.slow_tail_s, 1),
         outage=outage,
         periods=() if impact is None else impact.periods,
+        apps={} if impact is None else impact.apps,
         steady_before=fault.steady_before,
         steady_after=fault.steady_after,
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in reverts),

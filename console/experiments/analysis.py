@@ -110,6 +110,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         outage=outage,
         tso_stall_s=setting.tso_stall_s,
         periods=() if state.impact is None else state.impact.periods,
+        apps={} if state.impact is None else state.impact.apps,
         unexpected=_list_unexpected_events(state, unintended_components),
         advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
         reverts=reverts,

@@ -15,7 +15,7 @@ from console.storage.runs import StoredRun
 from console.util.finite_number import read_finite
 from console.util.formatting import format_utc, pluralize
 from console.util.input.shapes import read_list, read_mapping
-from console.util.safe_output import clean_line, strip_unprintable
+from console.util.safe_output import escape_markdown, strip_unprintable
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # Shown if the experiment defines no abort conditions.
 
@@ -23,6 +23,7 @@ NOBODY_ON_CALL = "nobody is named in the file"
 NOTHING_KNOWN = "none known"
 RECENT_CHANGES_S = 7 * 86_400.0
 MAX_ISSUES = 8
+MAX_LINE_CHARS = 2000
 MAX_RUNS_SEARCHED = 50
 _BASELINE_MEASURES = (MeasureKey.THROUGHPUT, MeasureKey.LATENCY, MeasureKey.ERRORS, MeasureKey.COVERAGE, MeasureKey.CPU)
 
@@ -45,7 +46,7 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
         f"# Brief: {e.title}",
         "",
         "## Context",
-        f"{e.description}",
+        escape_markdown(e.description, MAX_LINE_CHARS),
         f"Environment: {e.environment}. Type: {e.type}. Scope: {e.scope or 'not set'}.",
         f"Steady state: latency < {limits.latency_ms:g}ms, errors < {limits.errors_percent:g}%, "
         f"coverage {limits.coverage_percent:g}%.",
@@ -57,7 +58,7 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
         f"Confirm or reject the hypothesis within {e.duration_s:g}s of fault.",
         "",
         "## Hypothesis",
-        e.hypothesis,
+        escape_markdown(e.hypothesis, MAX_LINE_CHARS),
         "",
         "## Failure Injection",
         f"Target: {e.target}. Failure type: {e.failure_type}. "
@@ -77,7 +78,13 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
     # contains only a metric and a number.
     criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
     previous = ["", "## Previous Run", *known_state.previous] if known_state.previous else []
-    return "\n".join([*map(clean_line, lines), *criteria, *map(clean_line, previous)]) + "\n"
+    return "\n".join([*map(_escape_line, lines), *criteria, *map(_escape_line, previous)]) + "\n"
+
+
+def _escape_line(line: str) -> str:
+    """Escape everything after the brief's own heading or list marker."""
+    marker = next((each for each in ("# ", "## ", "- ") if line.startswith(each)), "")
+    return marker + escape_markdown(line.removeprefix(marker), MAX_LINE_CHARS)
 
 
 def _format_context(experiment: Experiment, name: str, recorded: Sequence[str] = ()) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.results.run_behaviour import format_number
+from console.monitor.impact.app_text import list_affected
 from console.monitor.impact.impact_text import describe_impact, format_length
 from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 
@@ -38,7 +39,7 @@ def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
         outage_s = None if is_bound else round(outage.seconds, 1)
     elif is_measured:
         outage_s = 0.0
-    if is_measured and not impact.periods:
+    if is_measured and not impact.periods and not list_affected(impact):
         return outage_s, ""
     return outage_s, describe_impact(impact, is_open=False).removesuffix(".")
 

@@ -33,7 +33,6 @@ from .injection_planner import InjectionPlan, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
 from .other_users.foreign_faults import check_lab, claim_targets
-from .other_users.marker_evidence import LIMIT_KINDS
 from .other_users.markers import lacks_marker_api, release_markers
 from .platform import get_platform
 from .revert import own_markers
@@ -211,7 +210,7 @@ class Actor(LabControl):
             return await self._planner.check_again(plan, earlier, read_cluster)
         except (PlatformError, StorageError) as error:
             may_have_markers = isinstance(error, StorageError) or not lacks_marker_api(error)
-            is_limit = plan.injections[0].kind in LIMIT_KINDS
+            is_limit = plan.guard_input.fault.sets_limit
             if (is_limit or depends_on_quorum(plan.guard_input)) and may_have_markers:
                 risk = "conflict with it" if is_limit else "cost quorum"
                 reason = f"failed to mark the fault in PD, so other users' faults could {risk}: {error}"

@@ -292,7 +292,7 @@ class InjectionPlanner:
             undo["cluster_id"] = await request_cluster_id(self._lab.pd)
 
         probe = guard_input.cluster.get_port_probe(target.service)
-        if target.role is Role.STORE and probe.last_ok is None and probe.down_since is not None:
+        if target.role in (Role.STORE, Role.TIDB) and probe.last_ok is None and probe.down_since is not None:
             undo["is_port_blocked"] = True
         if guard_input.far_side:
             undo[FAR_SIDE] = [instance.service for instance in guard_input.far_side]

@@ -14,9 +14,9 @@ from typing_extensions import TypedDict, TypeVar
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
+from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.servers.store_return import StoreSigns, find_missing_sign
-from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
@@ -33,10 +33,6 @@ NOT_IN_SCRATCH = Availability(
     reason="it can destroy data, so it requires a scratch lab",
     remedy="chaos-console up --scratch",
 )
-_ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
-    FaultType.ISOLATE_PD: (Role.PD,),
-    FaultType.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),
-}
 
 
 class DownTimePlan(TypedDict):
@@ -265,9 +261,9 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 
     def list_peer_roles(self, spec: InjectionSpec) -> Collection[Role]:
         """Return the roles of the servers that the fault cuts off by address, which requires knowing each of them."""
-        if self.spec.kind in (FaultType.ISOLATE_PEERS, FaultType.ONE_WAY):
+        if self.spec.cuts_off_peers:
             return {target.role for target in spec.targets}
-        return _ROLES_BY_CUT.get(self.spec.kind, ())
+        return self.spec.cuts_off
 
     def describe_revert(self, undo: UndoT) -> str:
         """Return a one-line description of how the fault will be reverted."""
@@ -282,7 +278,7 @@ def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[
     """
     if spec.far_side:
         return list(spec.far_side)
-    roles = _ROLES_BY_CUT.get(word, (target.role,))
+    roles = FAULTS[word].cuts_off or (target.role,)
     return [other for other in spec.others if other.role in roles and other.id != target.id]
 
 

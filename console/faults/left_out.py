@@ -1,7 +1,8 @@
 """Finds the servers that a fault should affect, but that are out of the platform's reach.
 
 PD defines the cluster. It can list servers that the platform has no instance for, such as those in another namespace,
-in another Kubernetes cluster or on a host that is not in the inventory. They are named by their addresses.
+in another Kubernetes cluster or on a host that is not in the inventory. PD microservices are out of reach on
+every platform. These servers are named by their addresses.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from .lab import Lab
 from .safety.guard import GuardInput
 
 _UNLISTED_SQL_SERVERS = "any TiDB server that PD failed to list"
+_UNLISTED_MICROSERVICES = "any PD microservice that PD failed to list"
 
 
 async def list_left_out(
@@ -28,7 +30,7 @@ async def list_left_out(
 ) -> tuple[str, ...]:
     """Return the out-of-reach servers that may be in the targeted location, or that a partition would not cut off.
 
-    PD does not report where its members and the TiDB servers are, so they may be in any location.
+    PD does not report where its members, its microservices and the TiDB servers are, so they may be in any location.
 
     Args:
         peer_roles: The roles of the servers that the fault separates from its targets by address.
@@ -41,6 +43,7 @@ async def list_left_out(
     names: list[str] = []
     if Role.PD in roles:
         names += set(cluster.member_names.values()) - cluster.unstarted_members - reachable
+        names += [] if lab.is_embedded else await _list_microservices(lab)
 
     stores = {name: store.pd for name, store in cluster.stores.items() if name not in reachable and store.pd}
     elsewhere = _select_elsewhere(guard_input, stores, site_servers) if stores and located_roles else set()
@@ -79,6 +82,13 @@ def _select_elsewhere(guard_input: GuardInput, stores: Collection[str], site_ser
         target_hosts = {location, *(hosts[name] for name in targets if name in hosts)}
         elsewhere |= {name for name in stores if name in hosts and hosts[name] not in target_hosts}
     return elsewhere
+
+
+async def _list_microservices(lab: Lab) -> list[str]:
+    try:
+        return await lab.pd_queries.list_microservices()
+    except PlatformError:
+        return [_UNLISTED_MICROSERVICES]
 
 
 async def _list_sql_servers(lab: Lab, guard_input: GuardInput) -> list[str]:

@@ -25,7 +25,7 @@ from console.tikv.pd_responses import (
     reduce_stores,
 )
 from console.tikv.placement_rules import list_layouts, parse_location_labels, parse_ranges, parse_replication_config
-from console.util.input.shapes import read_mapping
+from console.util.input.shapes import read_list, read_mapping
 from console.util.structs import replace
 
 from .region_peers import read_region_peers
@@ -33,6 +33,7 @@ from .region_peers import read_region_peers
 SHARED_RESPONSE_S = 0.5  # callers within this window share one PD response
 VERIFIED_STORES_PER_S = 500  # the store list is cached for one second per this many stores
 MEMBERS_CACHE_S = 3.0
+MICROSERVICES = ("tso", "scheduling")
 T = TypeVar("T")
 
 
@@ -144,6 +145,22 @@ class PdQueries:
         if not response.decided:
             raise PlatformError(f"failed to list the TiDB servers: {response.failure}", retryable=True)
         return read_sql_status_ports(response.body)
+
+    async def list_microservices(self) -> list[str]:
+        """Return the PD microservice servers, such as `tso at HOST:PORT`. Raises PlatformError if PD does not tell."""
+        responses = await asyncio.gather(
+            *(self._lab.pd.request_any("GET", f"/ms/members/{name}", api="/pd/api/v2") for name in MICROSERVICES)
+        )
+        servers = []
+        for name, response in zip(MICROSERVICES, responses, strict=True):
+            if response.status == HTTPStatus.NOT_FOUND:  # PD is not in microservice mode, or predates it.
+                continue
+            if not response.ok:
+                raise PlatformError(f"failed to list the PD microservices: {response.failure}", retryable=True)
+            for row in read_list(response.body):
+                url = str(read_mapping(row).get("service-addr", "an unknown address"))
+                servers.append(f"{name} at {url.rpartition('://')[2]}")
+        return servers
 
     async def find_store_id(self, component: str) -> int:
         """Return a component's store ID. Raises PlatformError if PD has no such store."""

@@ -21,6 +21,12 @@ async def check_routes(instances: Iterable[InstanceFacts]) -> list[DoctorCheck]:
     servers = [each for each in instances if each.running and each.role in (*_REQUIRED_ROLES, Role.TIDB)]
     urls = [(each, url) for each in servers if (url := each.build_url(each.role.health_port))]
     failures = [check for check in await asyncio.gather(*(_check_route(*pair) for pair in urls)) if check]
+    for server in servers:
+        if server.build_url(server.role.health_port) is None:
+            message = f"{server.service} does not publish port {server.role.traits.port}, so {_describe_effect(server)}"
+            failures.append(
+                DoctorCheck("routes", None, message, "publish that port on an address that this host reaches")
+            )
     if failures or not urls:
         return failures
     return [DoctorCheck("routes", ok=True, message=f"this host can connect to all {len(urls)} running servers")]
@@ -41,6 +47,11 @@ async def _check_route(server: InstanceFacts, url: str) -> DoctorCheck | None:
         writer.close()
         return None
     is_required = server.role in _REQUIRED_ROLES
-    effect = "it cannot be probed" if is_required else "its SQL traffic is not measured"
-    message = f"{server.service} is running, but {address.netloc} {failure}, so {effect}"
+    message = f"{server.service} is running, but {address.netloc} {failure}, so {_describe_effect(server)}"
     return DoctorCheck("routes", False if is_required else None, message, "open that port to this host")
+
+
+def _describe_effect(server: InstanceFacts) -> str:
+    if server.role is Role.TIDB:
+        return "its status port cannot be probed, and its SQL traffic is not measured"
+    return "it cannot be probed"

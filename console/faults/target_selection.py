@@ -50,6 +50,7 @@ from console.tikv.names import (
     SIDES_PATTERN,
     WHOLE_PD,
 )
+from console.util.finite_number import MAX_DIGITS
 
 from .pd_queries import RegionHolders
 
@@ -73,7 +74,7 @@ def parse_region(selector: str) -> int | None:
     match = REGION_PATTERN.fullmatch(selector.strip())
     if match is None:
         return None
-    if not match["id"].isdecimal():
+    if not match["id"].isdecimal() or len(match["id"]) > MAX_DIGITS:
         raise SelectorError(f"{selector!r}: expected a region ID, as in {match['which']}-of-region:7")
     return int(match["id"])
 

@@ -81,7 +81,7 @@ def check_reach(injections: Iterable[Injection]) -> list[CheckResult]:
     if not left_out:
         return []
     explanation = f"Servers that are out of reach were left out: {format_names(left_out)}."
-    next_step = "Test a cluster whose servers are all in one namespace, project or inventory."
+    next_step = "Test a cluster whose servers are all in one namespace, project or inventory, without PD microservices."
     return [CheckResult(LOCATION_CHECK, CheckStatus.UNKNOWN, explanation, next_step)]
 
 

@@ -23,7 +23,8 @@ from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .servers.domains import LabelPairs
 from .servers.pd_endpoint import PdEndpoint
-from .sql.error_codes import ErrorCodes
+from .sql.app_traffic import MAX_ROUND_AGE_S, AppRound
+from .sql.error_codes import ErrorCodes, sum_error_codes
 from .sql.sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
 
@@ -224,6 +225,8 @@ class SqlHistory(Struct, frozen=True):
 
     spans: tuple[SqlSpan, ...]  # consecutive; the last span is always kept and marks the end of known traffic
     estimated: Mapping[str, float] = EMPTY_MAPPING  # the traffic between the last scrape and the server's failure
+    polls: float = 0.0  # statements of consoles, which the next scrapes leave out
+    poll_s: float = 0.0  # the latency of each
 
 
 class SqlTraffic(Struct, frozen=True):
@@ -281,6 +284,7 @@ class SqlSessions(Struct, frozen=True):
     unfinished: float = 0.0  # in flight, and not accounted for by the statements that finished
     waiting: float = 0.0  # unfinished, and neither reading from the stores nor throttled
     failed_logins: float = 0.0  # a count
+    waited_s: float = 0.0  # the longest wait so far; only for a single app
 
 
 class TrafficSample(Struct, frozen=True):
@@ -302,6 +306,7 @@ class TrafficSample(Struct, frozen=True):
     percentile: tuple[int, float] | None = None  # rank and milliseconds; sysbench reports this in place of a mean
     hung: int = 0  # requests that had waited for about `MIN_HUNG_S` at time `t`; built-in SQL workload only
     sessions: SqlSessions = SqlSessions()  # TiDB only
+    average_ops: float = 0.0  # since the client started, which may be long before the session; go-ycsb only
 
 
 class Outage(Struct, frozen=True):
@@ -318,6 +323,7 @@ class Outage(Struct, frozen=True):
     backoff_s: float = 0.0  # the longest time between two attempts
     tolerated_successes: float = 0.0  # how many more can be attributed to monitoring queries
     inspection_queries: float = 0.0  # how many of the next successes may be the console's inspection queries
+    proven_until: float = 0.0  # no app is served, so until then no success in TiDB's totals ends it
 
 
 class OutageState(Struct, frozen=True):
@@ -326,6 +332,7 @@ class OutageState(Struct, frozen=True):
     t: float = 0.0
     current: Outage | None = None  # the one that another failed attempt would continue
     earlier: tuple[Outage, ...] = ()  # the latest confirmed ones
+    unconfirmed: tuple[Outage, ...] = ()  # the latest ones of a SQL app that ended too soon, but are stalls
     served: tuple[TrafficSample, ...] = ()  # the latest intervals with successes
     standing_sessions: float = 0.0  # those that wait even while clients are served, such as standby workers
     waiting_since: float = math.inf  # since when more have waited without any success, but too few for an outage
@@ -343,6 +350,44 @@ class OutageState(Struct, frozen=True):
         """The current outage, if it is confirmed and clients are still trying."""
         outage = self.current
         return outage if outage is not None and outage.is_confirmed and outage.is_ongoing else None
+
+
+class AppLoad(Struct, frozen=True):
+    """The traffic of one SQL app. The time between two intervals was not measured."""
+
+    intervals: tuple[TrafficSample, ...] = ()
+    outages: OutageState = OutageState()
+    active_at: float = 0.0  # the end of the latest interval with a success, an error or a waiting session
+
+    def is_current(self, t: float) -> bool:
+        return t - self.outages.t <= MAX_ROUND_AGE_S
+
+    def count_outage_errors(self) -> ErrorCodes:
+        """Return the errors of the ongoing outage."""
+        outage = self.outages.ongoing
+        return sum_error_codes(each.error_codes for each in self.intervals if outage and each.t > outage.began)
+
+
+class AppLoads(Struct, frozen=True):
+    """The traffic of each SQL app, which needs a login."""
+
+    loads: Mapping[str, AppLoad] = EMPTY_MAPPING
+    latest: AppRound = AppRound()  # even if it measured nothing
+    counted_at: float = -math.inf
+    counted_since: float = 0.0  # without a gap
+    served_at: float = -math.inf  # the end of the latest round in which any client got a quick response
+
+    def is_counted(self, t: float) -> bool:
+        return t - self.counted_at <= MAX_ROUND_AGE_S
+
+    @property
+    def has_unserved(self) -> bool:
+        """Whether an app is down, or will be if its attempts keep failing."""
+        return any(load.outages.current and load.outages.current.is_ongoing for load in self.loads.values())
+
+    def list_down(self) -> list[str]:
+        """Return the apps that were down when they were last measured."""
+        return sorted(name for name, load in self.loads.items() if load.outages.ongoing is not None)
 
 
 class ClientErrorBurst(Struct, frozen=True):
@@ -514,6 +559,7 @@ class Cluster(Struct, frozen=True):
     workload: Workload = Workload()
     sql_traffic: SqlTraffic = SqlTraffic()
     sql: SqlEvidence = SqlEvidence()
+    apps: AppLoads = AppLoads()
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
     load_tool: LoadToolState | None = None  # if set, the only source of `workload`

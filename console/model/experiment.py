@@ -11,6 +11,7 @@ from msgspec import Struct, field
 from console.util.structs import replace
 
 from .checks import CheckStatus, choose_exit_code
+from .clients.impact_summary import ImpactSummary
 from .cluster import EMPTY_MAPPING
 from .consistency import CheckState
 from .crash import Crash
@@ -445,6 +446,7 @@ class Run(Struct, frozen=True):
     outage_s: float | None = None  # longest time with no successful operation; None if not measured
     outage: str = ""  # outage summary shown next to the verdict
     periods: tuple[ImpactPeriod, ...] = ()  # periods of client impact
+    apps: dict[str, ImpactSummary] = {}  # the impact on each SQL app, if there is a login
     slow_tail_s: float | None = None  # the slowdown that directly followed that outage; None if not measured
     tso_stall_s: float | None = None  # longest time that transactions were blocked; None if not measured
     check: CheckState | None = None  # the consistency check, with its verdict for the fault period

@@ -90,6 +90,16 @@ class Fault(Struct, frozen=True):
     needs_scratch: bool = False  # available only in a scratch lab
     destroys_data: bool = False  # reverting recreates the lab
     ends_process: bool = False  # a target exit without a crash log is expected, not a crash
+    is_hard_failure: bool = False  # stops, freezes or disconnects a process; the others are scored as gray failures
+    is_shown_by_state: bool = False  # the fault has ended if its target is running and not paused
+    # Changes a limit in `InstanceFacts.limits`. A second user's limit is refused, because their reverts would conflict.
+    sets_limit: bool = False
+    cuts_off: tuple[Role, ...] = ()  # partitions the target from these roles, by address
+    cuts_off_peers: bool = False  # partitions the target from the other servers of its role, by address
+    adds_load: bool = False  # targets the client, but symptoms can appear on any store
+    needs_leaders: bool = False  # has little client impact on a store without region leaders
+    is_latent: bool = False  # has no symptoms until another event, so the game master never chooses it
+    has_store_symptoms: bool = False  # after its first semicolon, `signature` applies only to stores
     expected_crashes: tuple[str, ...] = ()  # substrings of crash messages that are expected under this fault
     status: ComponentStatus = IMPAIRED  # shown on the map for a component with this diagnosis
     same_as: SameAs | None = None  # if None, the fault has a signature in `monitor/diagnose/signatures`

@@ -22,13 +22,14 @@ class Source(StrEnum):
     CLIENT = "client"  # a load tool or the built-in workload
     CHECK = "check"  # the clients of the consistency check
     TIDB = "tidb"
+    SQL_APP = "sql-app"  # one user or database in TiDB's system tables
     STORES = "stores"
     PROBES = "probes"  # read probes and the TSO probe
 
     @property
     def is_server_side(self) -> bool:
         """Whether requests are counted at the servers, where a stalled client looks like a finished one."""
-        return self in (Source.TIDB, Source.STORES)
+        return self in (Source.TIDB, Source.SQL_APP, Source.STORES)
 
     @property
     def is_conclusive(self) -> bool:
@@ -37,7 +38,7 @@ class Source(StrEnum):
         Store counters can miss a stall because they are published in bursts. The consistency check can miss one because
         it abandons requests that a real client would wait for.
         """
-        return self in (Source.APPLICATION, Source.CLIENT, Source.TIDB)
+        return self in (Source.APPLICATION, Source.CLIENT, Source.TIDB, Source.SQL_APP)
 
     @property
     def subject(self) -> str:

@@ -79,10 +79,9 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
     if stored_campaign is None:
         return None
     items = await campaigns.list_items(db, stored_campaign.id)
-    all_runs = await runs.list_runs(db)
-    campaign_run_ids = {item.run for item in items}
-    earlier_runs = [r for r in all_runs if r.began_wall < stored_campaign.began_wall]
-    return CampaignRecord(stored_campaign, items, {r.id: r for r in all_runs if r.id in campaign_run_ids}, earlier_runs)
+    own_runs = [await runs.find_run(db, item.run) for item in items if item.run]
+    earlier_runs = await runs.list_run_summaries(db, until=stored_campaign.began_wall)
+    return CampaignRecord(stored_campaign, items, {run.id: run for run in own_runs if run}, earlier_runs)
 
 
 def choose_exit_code(record: CampaignRecord) -> ExitCode:

@@ -5,8 +5,8 @@ Injected faults do not count as downtime or as incidents. This module does no I/
 
 from __future__ import annotations
 
-import itertools
 import math
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -23,7 +23,7 @@ from console.model.incidents.ticket import (
 )
 from console.model.session.listed_rows import Kpi, KpiResult
 from console.model.vocabulary import Trait, list_symptoms
-from console.storage.fault_times import FaultTime, find_fault
+from console.storage.fault_times import FaultIndex, FaultTime
 from console.storage.runs import StoredRun
 from console.storage.watch_log import WatchedTime
 from console.util.formatting import format_quantity, pluralize
@@ -67,10 +67,11 @@ def list_outages(histories: Iterable[History], until: float, faults: Sequence[Fa
     Args:
         faults: Injections by any process. Outages that they caused are excluded.
     """
+    fault_index = FaultIndex(faults)
     outages = []
     for ticket, entries in histories:
         for outage in _list_occurrences(ticket, entries, until):
-            if find_fault(faults, ticket.lab, outage.component, outage.began) is None:
+            if fault_index.find(ticket.lab, outage.component, outage.began) is None:
                 outages.append(outage)
     return outages
 
@@ -115,9 +116,9 @@ def _split_history(entries: Sequence[TicketEntry]) -> list[list[TicketEntry]]:
     return occurrences
 
 
-def _is_injected(ticket: Ticket, faults: Sequence[FaultTime]) -> bool:
+def _is_injected(ticket: Ticket, faults: FaultIndex) -> bool:
     """Return whether the ticket's latest occurrence was caused by an injection."""
-    return bool(ticket.injection) or find_fault(faults, ticket.lab, ticket.component, ticket.began_wall) is not None
+    return bool(ticket.injection) or faults.find(ticket.lab, ticket.component, ticket.began_wall) is not None
 
 
 def calculate_kpis(
@@ -127,8 +128,13 @@ def calculate_kpis(
     histories: Sequence[History],
     watched_times: Sequence[WatchedTime],
     faults: Sequence[FaultTime] = (),
+    ticket_count: int = 0,
 ) -> list[Kpi]:
-    """Return the uptime, detection, recovery, ticket and experiment KPIs for a period in Unix seconds."""
+    """Return the uptime, detection, recovery, ticket and experiment KPIs for a period in Unix seconds.
+
+    Args:
+        ticket_count: The number of all tickets, if `histories` omits some resolved tickets.
+    """
     outages = [o for o in list_outages(histories, until, faults) if o.began < until and o.ended > since]
     kpis = []
     for component in _list_components(watched_times):
@@ -136,7 +142,8 @@ def calculate_kpis(
         kpis.append(_calculate_uptime(component, own_outages, watched_times, _Span(since, until)))
     kpis += _build_percentile_kpis("detection", [run.detection_s for run in runs], TARGET_DETECTION_S)
     kpis += _build_percentile_kpis("recovery", [run.recovery_s for run in runs], TARGET_RECOVERY_S)
-    kpis.append(_count_critical_tickets(histories, faults, was_monitored=bool(watched_times)))
+    ticket_count = ticket_count or len(histories)
+    kpis.append(_count_critical_tickets(histories, FaultIndex(faults), ticket_count, was_monitored=bool(watched_times)))
 
     watched_hours = sum_watched_seconds(watched_times, since, until) / 3600
     new_outage_count = sum(since <= outage.began for outage in outages)
@@ -145,11 +152,13 @@ def calculate_kpis(
     return kpis
 
 
-def _count_critical_tickets(histories: Sequence[History], faults: Sequence[FaultTime], *, was_monitored: bool) -> Kpi:
+def _count_critical_tickets(
+    histories: Sequence[History], faults: FaultIndex, ticket_count: int, *, was_monitored: bool
+) -> Kpi:
     unresolved_tickets = [t for t, _ in histories if t.severity == "critical" and t.state is not TicketState.RESOLVED]
     unplanned_tickets = [ticket for ticket in unresolved_tickets if not _is_injected(ticket, faults)]
-    count = float(len(unplanned_tickets)) if histories or was_monitored else None
-    return build_kpi("open critical tickets", count, "", 0.0, pluralize(len(histories), "ticket"))
+    count = float(len(unplanned_tickets)) if ticket_count or was_monitored else None
+    return build_kpi("open critical tickets", count, "", 0.0, pluralize(ticket_count, "ticket"))
 
 
 def _calculate_incident_interval(watched_hours: float, incident_count: int) -> Kpi:
@@ -188,9 +197,10 @@ def _calculate_uptime(
     watched_spans = _list_watched_spans(watched_times, window)
     down_spans = _merge_spans(_Span(o.began, o.ended) for o in outages if o.symptom in DOWN_SYMPTOMS)
     overlaps_s = []
-    for watched_span, down_span in itertools.product(watched_spans, down_spans):
-        overlap_s = min(watched_span.ended, down_span.ended) - max(watched_span.began, down_span.began)
-        overlaps_s.append(max(0.0, overlap_s))
+    for down in down_spans:
+        first = bisect_right(watched_spans, down.began, key=lambda span: span.ended)
+        end = bisect_left(watched_spans, down.ended, key=lambda span: span.began)
+        overlaps_s += [min(span.ended, down.ended) - max(span.began, down.began) for span in watched_spans[first:end]]
 
     watched_s = _sum_spans(watched_spans)
     percent = 100 * (1 - sum(overlaps_s) / watched_s) if watched_s >= MIN_WATCHED_S else None

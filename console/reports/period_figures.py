@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from console.model.incidents.ticket import Ticket, TicketEntry
 from console.model.session.listed_rows import Kpi, KpiResult
-from console.storage import Database, drill_attempts, runs, tickets, watch_log
+from console.storage import Database, drill_attempts, runs, watch_log
 from console.storage.audit_log.audit_rows import (
     CONTRADICTIONS_FOUND,
     CONTRADICTIONS_SETTLED,
@@ -27,6 +27,7 @@ from console.storage.audit_log.audit_rows import (
 from console.storage.drill_attempts import Attempt, list_repeats
 from console.storage.fault_times import MAX_AFTERMATH_S, FaultTime, list_fault_times
 from console.storage.runs import StoredRun
+from console.storage.ticket_histories import count_tickets, list_histories
 from console.storage.watch_log import (
     CHAT_SERVICE,
     MINUTE_S,
@@ -164,7 +165,8 @@ class PeriodFigures(Struct, frozen=True):
     """The data and KPIs for a reporting period. Times are Unix seconds.
 
     Create it with `load_period_figures`. `demos` is the number of demos, which are not included in `runs`. `minutes`
-    holds the client measurements from minutes without an injected fault.
+    holds the client measurements from minutes without an injected fault. `histories` omits the resolved tickets that
+    cannot affect the period, which `ticket_count` includes.
     """
 
     since: float
@@ -181,6 +183,7 @@ class PeriodFigures(Struct, frozen=True):
     counts: Sequence[AuditCount] = ()
     answers: Sequence[ResponseTime] = ()
     is_simulated: bool = False
+    ticket_count: int = 0
 
     @property
     def missed_targets(self) -> list[Kpi]:
@@ -197,7 +200,7 @@ class PeriodFigures(Struct, frozen=True):
         return sum_watched_seconds(self.watched, self.since, self.until)
 
     def list_outages_between(self, since: float, until: float) -> list[UnplannedOutage]:
-        """Return the unplanned outages that overlap a time range, which may be earlier than the period."""
+        """Return the unplanned outages that overlap a time range, which may start `lookback_s` before the period."""
         outages = list_outages(self.histories, until, self.faults)
         return [o for o in outages if o.began < until and o.ended > since]
 
@@ -229,6 +232,7 @@ def _calculate_all_kpis(figures: PeriodFigures) -> list[Kpi]:
         histories=figures.histories,
         watched_times=figures.watched,
         faults=figures.faults,
+        ticket_count=figures.ticket_count,
     )
     kpis += measure_service(since, until, figures.minutes)
     kpis += measure_answers(since, until, figures.answers)
@@ -237,13 +241,20 @@ def _calculate_all_kpis(figures: PeriodFigures) -> list[Kpi]:
     return kpis
 
 
-async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
-    """Load a period's data and KPIs for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
-    mode_tickets = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]  # -1 means no limit
-    histories = [(t, await tickets.list_entries(db, t.id)) for t in mode_tickets]
-    listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
+async def load_period_figures(
+    db: Database, since: float, until: float, mode: str, *, lookback_s: float = 0.0
+) -> PeriodFigures:
+    """Load a period's data and KPIs for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`.
+
+    Args:
+        lookback_s: Also load the outages of this many seconds before the period.
+    """
+    histories = await list_histories(db, since - lookback_s, until, mode)
+    listed_runs = [r for r in await runs.list_run_summaries(db, since, until, fact="advice") if r.mode == mode]
     experiment_runs = [r for r in listed_runs if r.type != DEMO_TYPE]
-    faults = await list_fault_times(db, until)
+    # A ticket may have begun long before the period, and a fault affects the whole minute in which it ends.
+    starts = (min([ticket.began_wall, *(entry.at_wall for entry in entries)]) for ticket, entries in histories)
+    faults = await list_fault_times(db, min([since - 2 * MINUTE_S, *starts]), until)
     figures = PeriodFigures(
         since=since,
         until=until,
@@ -259,6 +270,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
         counts=await list_counts(db, since, until),
         answers=select_quiet_minutes(await list_answer_times(db, since, until, mode), faults),
         is_simulated=mode == "SIMULATED",
+        ticket_count=await count_tickets(db, mode),
     )
     return replace(figures, kpis=_calculate_all_kpis(figures))
 

@@ -87,7 +87,7 @@ def _build_head(case: PostmortemCase) -> list[str]:
     ticket = case.ticket
     since = f" since {format_utc(ticket.first_wall)}" if ticket.count > 1 else ""
     return [
-        f"# Post-mortem of {ticket.id}: {escape_markdown(ticket.component)}, {escape_markdown(ticket.symptom)}",
+        f"# Post-mortem of {ticket.id}: {escape_markdown(ticket.subject)}, {escape_markdown(ticket.symptom)}",
         "",
         "**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
         "",
@@ -114,10 +114,10 @@ def _build_summary(case: PostmortemCase) -> list[str]:
 
 def _build_impact(case: PostmortemCase) -> list[str]:
     lines = ["## Impact", ""]
-    if case.report is None or case.report.impact.source is None:
+    if case.report is None or (case.report.impact.source is None and not case.report.impact.all_periods):
         return [*lines, "Not measured: no client throughput was recorded around the incident.", ""]
     impact = case.report.impact
-    lines += [describe_impact(impact, is_open=case.report.lasted_s is None), ""]
+    lines += [escape_markdown(describe_impact(impact, is_open=case.report.lasted_s is None)), ""]
     missed_operations = impact.missed_operations
     baseline_ops = max((period.baseline_ops or 0.0 for period in impact.periods), default=0.0)
     if missed_operations is None or not baseline_ops:
@@ -259,5 +259,5 @@ def _is_impact_unknown(case: PostmortemCase) -> bool:
 
 def _build_sources(case: PostmortemCase) -> list[str]:
     ticket = case.ticket
-    rows = (("Ticket", ticket.id), ("Recording", ticket.record), ("Run", ticket.run))
+    rows = (("Ticket", ticket.id), ("Recording", ticket.describe_record()), ("Run", ticket.run))
     return ["## Sources", "", *(f"- {name}: `{escape_markdown(text)}`" for name, text in rows if text)]

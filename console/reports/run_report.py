@@ -209,7 +209,7 @@ def _build_head(run: Run) -> list[str]:
         "",
     ]
     if run.outage:
-        lines += [f"**{run.outage}.**", ""]
+        lines += [f"**{escape_markdown(run.outage)}.**", ""]
     return [
         *lines,
         *_list_run_details(run),

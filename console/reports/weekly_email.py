@@ -28,6 +28,7 @@ from .period_report import ReportPeriod, build_period_report, draw_outage_chart
 
 WEEK_S = 7 * 86400.0
 TREND_WEEKS = 4
+LOOKBACK_S = (TREND_WEEKS - 1) * WEEK_S
 MAX_OPEN_TICKETS = 10
 _WORD_BY_STATUS: dict[str, str] = {Status.CONFIRMED.value: "confirmed", Status.REJECTED.value: "rejected"}
 CHART_NAME = "incidents.svg"
@@ -47,8 +48,8 @@ class WeekContext(Struct, frozen=True):
 
 async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> WeekContext:
     """Load the trend data for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
-    since = week.since - (TREND_WEEKS - 1) * WEEK_S
-    all_runs = await runs.list_runs(db, since, week.until)
+    since = week.since - LOOKBACK_S
+    all_runs = await runs.list_run_summaries(db, since, week.until)
     watched_times = await watch_log.list_watched_times(db, since, week.until, (mode,))
     trial_results = await trials.list_results(db, 1)
     return WeekContext(
@@ -73,7 +74,7 @@ def _list_open_tickets(week: PeriodFigures) -> list[str]:
     lines = []
     for ticket in unresolved_tickets[:MAX_OPEN_TICKETS]:
         origin = " (from an injected fault)" if ticket.injection else ""
-        summary = escape_markdown_cell(f"{ticket.component} {ticket.symptom}{origin}", 200)
+        summary = escape_markdown_cell(f"{ticket.subject} {ticket.symptom}{origin}", 200)
         since = format_utc_date(ticket.began_wall)
         lines.append(f"- {ticket.id}, {ticket.severity}, {ticket.state.label}, since {since}: {summary}")
     if len(unresolved_tickets) > MAX_OPEN_TICKETS:

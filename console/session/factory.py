@@ -26,7 +26,6 @@ from console.monitor.observe.supervised_source import HEALTH_REPEAT_S
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
-from console.storage.runs import list_needed_records
 from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
@@ -34,14 +33,13 @@ from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
 
 from .crash_recovery.lab_supervisor import LabSupervisor, LeaseHeldError
-from .history.flight_recorder import Recording, remove_old_records
+from .history.flight_recorder import Recording
+from .history.retention import RECORD_FOLDER, read_record_uses, remove_old_records
 from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
 from .live import Session
 from .options import Options
 from .resources import SessionResources
 from .wiring import build_session
-
-RECORD_FOLDER = "records"
 
 
 async def open_session(options: Options, report_wait: Callable[[str], None] | None = None) -> Session:
@@ -144,10 +142,8 @@ async def _should_keep_history(options: Options, actor: Actor, lab: Lab) -> bool
 
 async def _prune_recordings(options: Options, db: Database) -> None:
     with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
-        needed_records = await list_needed_records(db)
-        await asyncio.to_thread(
-            remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed_records
-        )
+        uses = await read_record_uses(db)
+        await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, uses)
 
 
 def _build_with_application(resources: SessionResources, options: Options) -> Session:

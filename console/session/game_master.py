@@ -11,19 +11,16 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from console.model.component import Role
 from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
-from console.model.fault_types import FAULTS, PD_WIDE_FAULTS
+from console.model.fault_types import FAULTS
 from console.model.incidents.correct_diagnosis import is_usually_invisible
 from console.model.injections.refusal_code import RefusalCode
 from console.model.view import FaultEntry, View
-from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
-# These faults show only in PD's configuration or after another event, so participants would see no symptoms.
-_SYMPTOMLESS_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultType.STORE_LIMIT, FaultType.DNS))
 # These refusals are specific to the chosen fault or target, so another choice may succeed.
 _RETRYABLE_REFUSALS = (
     RefusalCode.NO_TARGET,
@@ -153,8 +150,8 @@ def _is_suitable(entry: FaultEntry) -> bool:
         return False
     if fault.momentary or fault.majority or fault.one_by_one:
         return False
-    if fault.kind in _SYMPTOMLESS_FAULTS or is_usually_invisible(fault.kind):
-        return False
+    if fault.is_pd_wide or fault.is_latent or is_usually_invisible(fault.kind):
+        return False  # Participants would see no symptoms.
     return entry.availability.ok and entry.availability.known
 
 

@@ -13,6 +13,7 @@ from console.tikv.pd_curl import build_direct_endpoint
 from .diagnosis.verdict import find_earlier_start
 from .parts import SessionParts
 from .sinks import IncidentChanges
+from .sql_aliases import SqlAliases
 
 YOUNG_INCIDENT_S = 120.0  # stop polling regions for older incidents, which can stay open for days
 
@@ -24,6 +25,13 @@ class Ingestion:
         self._parts = parts
         self._incidents = IncidentChanges()
         self._fed_t = 0.0  # time of the last observation
+        self._aliases: SqlAliases | None = None
+
+    def present(self) -> None:
+        """Hide SQL user and database names from now on. The recording keeps them."""
+        self._aliases = SqlAliases()
+        detection = self._parts.resources.pipeline.detection
+        detection.cluster = self._aliases.mask_cluster(detection.cluster)
 
     def feed(self, obs: Observation) -> None:
         """Record one observation and run it through the diagnosis pipeline.
@@ -35,6 +43,8 @@ class Ingestion:
         obs = clean_observation(obs, self._fed_t)
         if self._parts.resources.recording is not None:
             self._parts.resources.recording.write(obs, cleaned=True)
+        if self._aliases is not None:
+            obs = self._aliases.mask_observation(obs)
         pipeline = self._parts.resources.pipeline
         if obs.kind in ("tick", "members"):
             self._choose_pd_endpoint()

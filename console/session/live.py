@@ -324,6 +324,7 @@ class Session(SessionParts):
         if demo is not None and not self._is_presentation_mode:
             self._is_presentation_mode = True
             self.timeline.present()
+            self._ingestion.present()
             self.changes.note_change()
 
     def hide_opinion(self, hidden: bool) -> None:

@@ -75,11 +75,6 @@ class SessionParts:
     lookups: Lookups
 
     @property
-    def own_load(self) -> LoadController:
-        """The released name of `builtin_load`, which `console.demo` exposes."""
-        return self.builtin_load
-
-    @property
     def clock(self) -> Clock:
         """The session clock, which may run faster than real time in a simulation."""
         return self.resources.clock

@@ -1,4 +1,4 @@
-"""Probes the SQL endpoint, and during a SQL incident also probes each TiDB server and inspects its sessions."""
+"""Probes the SQL endpoint and polls the apps. During a SQL incident, it also probes each server and inspects TiDB."""
 
 from __future__ import annotations
 
@@ -7,17 +7,20 @@ import contextlib
 import importlib
 import os
 from collections.abc import Callable, Iterator
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from console.model.clients.traffic_source import has_tidb
 from console.model.component import Role
+from console.model.health.reachability import list_failing_status_ports
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.session.session_events import Noted, SessionEvent
+from console.model.sql.app_traffic import APPS_KIND
 from console.model.sql.sql_evidence import (
+    GREETINGS_KIND,
     INSPECTION_KIND,
     LOGIN_KIND,
     MAX_ITEMS,
@@ -26,6 +29,8 @@ from console.model.sql.sql_evidence import (
     PROXY_ERROR_CODE,
     SQL_MONITOR,
     ConnectResult,
+    InspectionTopic,
+    SqlGreetings,
     SqlInspection,
     SqlProbeRound,
     describe_login_problem,
@@ -43,9 +48,12 @@ from .sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
 
 if TYPE_CHECKING:
     from console.tidb.sql_access import SqlAccess
+    from console.tidb.sql_pool import SqlSession
 
 PROBE_PERIOD_S = 1.5
+GREETING_PERIOD_S = 2.0
 INCIDENT_CHECK_S = 0.5
+DIRECT_LOGINS = "the TiDB servers"  # their key in the login history
 NO_ENDPOINT = "there is no SQL endpoint to log in to; pass --sql HOST:PORT"
 NO_PASSWORD = f"no SQL password was given; set {SQL_PASSWORD_VARIABLE} (it may be empty), or `password` under [sql]"
 
@@ -82,6 +90,14 @@ class SqlMonitor:
 
     @cached_property
     def _access(self) -> SqlAccess:
+        return self._build_access(self._settings.address, is_separate=False)
+
+    @cached_property
+    def _server_access(self) -> SqlAccess:
+        """The account may be limited to the proxy's host, so a rejection here must not end logins at the endpoint."""
+        return self._build_access(DIRECT_LOGINS, is_separate=True) if self.endpoint else self._access
+
+    def _build_access(self, history_key: str, *, is_separate: bool) -> SqlAccess:
         from console.tidb.login_history import LoginHistory
         from console.tidb.sql_access import SqlAccess
 
@@ -89,7 +105,9 @@ class SqlMonitor:
         if self._lab is not None and self._lab.connect_simulated_sql is not None:
             return SqlAccess(self._settings, pd, self._lab.connect_simulated_sql)
         resources = self._resources
-        history = LoginHistory(resources.home, pd, self._settings.address, should_retry=resources.should_retry_login)
+        history = LoginHistory(
+            resources.home, pd, history_key, should_retry=resources.should_retry_login, is_separate=is_separate
+        )
         access = SqlAccess(self._settings, pd, history=history)
         access.deadlines = self._sources.deadlines
         return access
@@ -99,12 +117,37 @@ class SqlMonitor:
         while not self.endpoint and not has_tidb(self._resources.pipeline.cluster):
             await self._clock.sleep_until_due(self._clock.now(), 2 * INCIDENT_CHECK_S)
         await asyncio.to_thread(importlib.import_module, "console.tidb.sql_access")
+        await asyncio.to_thread(importlib.import_module, "console.session.app_poller")
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._probe_repeatedly())
+                group.create_task(self._probe_sql_ports())
                 group.create_task(self._inspect_incidents())
+                group.create_task(self._poll_apps())
         finally:
             await self._access.close()
+
+    async def _poll_apps(self) -> None:
+        from .app_poller import AppPoller
+
+        endpoint = await self._find_endpoint()
+        if not endpoint and self._lab is None:
+            return
+        while not (self._access.is_login_accepted if endpoint else await self._may_log_in()):
+            await self._clock.sleep_until_due(self._clock.now(), INCIDENT_CHECK_S)
+        poller = AppPoller(self._resources.pipeline, self._clock, self._open_session, partial(self._record, APPS_KIND))
+        await poller.run(may_poll=lambda: not self._is_paused)
+
+    async def _open_session(self, server: str | None) -> SqlSession | None:
+        """Log in at a TiDB server, or at the endpoint for None. An address that sends no greeting gets no login."""
+        address = self.endpoint if server is None else await self._find_address(server)
+        if not address or self._is_paused or (self.endpoint and not self._access.is_login_accepted):
+            return None
+        if await self._access.read_greeting(address) is not ConnectResult.ACCEPTED:
+            return None
+        access = self._access if server is None else self._server_access
+        access.reload_credentials()
+        return await access.open_session(address)
 
     def _list_incidents(self) -> list[str]:
         """Return the IDs of the ongoing SQL incidents, oldest first."""
@@ -144,6 +187,18 @@ class SqlMonitor:
             if not has_failed or cluster.sql.rounds or has_tidb(cluster):
                 self._record(PROBE_KIND, latest)
             await self._clock.sleep(began + PROBE_PERIOD_S - self._clock.now())
+
+    async def _probe_sql_ports(self) -> None:
+        """Ask the SQL port of each running server whose status port fails, since a firewall may block only that."""
+        while True:
+            await self._clock.sleep_until_due(self._clock.now(), GREETING_PERIOD_S)
+            cluster = self._resources.pipeline.cluster
+            # A port-forward bypasses partitions, so a greeting through one proves nothing.
+            if not cluster.traits.is_proxied and (names := list_failing_status_ports(cluster)):
+                results = await asyncio.gather(*map(self._probe_server, names))
+                greeted = [name for name, each in zip(names, results, strict=True) if each is ConnectResult.ACCEPTED]
+                if greeted or cluster.sql.greetings.servers:
+                    self._record(GREETINGS_KIND, SqlGreetings(tuple(greeted)))
 
     async def _probe_endpoint(self) -> tuple[ConnectResult, str]:
         """Read the greeting, and log in if that is due. Between logins, the result of the last one holds."""
@@ -241,14 +296,18 @@ class SqlMonitor:
             incidents = self._list_incidents()
             if not incidents or self._is_paused:
                 continue
-            topics = choose_topics(self._resources.pipeline.cluster.sql.measure_rates(self._clock.now()))
+            topics = self._choose_topics()
             if schedule.is_due(self._clock.now(), incidents[-1], topics):
                 await self.inspect()
                 schedule.note_inspection(self._clock.now(), incidents[-1], topics)
 
+    def _choose_topics(self) -> frozenset[InspectionTopic]:
+        cluster = self._resources.pipeline.cluster
+        return choose_topics(cluster.sql.measure_rates(self._clock.now()), cluster.apps.latest)
+
     async def inspect(self) -> SqlInspection:
         """Run the queries that the metrics call for, and record the result."""
-        topics = choose_topics(self._resources.pipeline.cluster.sql.measure_rates(self._clock.now()))
+        topics = self._choose_topics()
         if not topics:
             inspection = SqlInspection()
         elif not await self._may_log_in():

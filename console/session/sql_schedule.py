@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 
+from console.model.sql.app_traffic import AppRound
 from console.model.sql.sql_causes import LOCK_ERRORS, find_error_group
 from console.model.sql.sql_evidence import InspectionTopic, SqlMetric, SqlRates
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS
@@ -87,11 +88,13 @@ class InspectionSchedule:
             self._topics = topics
 
 
-def choose_topics(rates: SqlRates | None) -> frozenset[InspectionTopic]:
+def choose_topics(rates: SqlRates | None, apps: AppRound) -> frozenset[InspectionTopic]:
     """Return the topics that could explain TiDB's metrics. Lock waits cost the most, because every store is queried."""
+    topics = set[InspectionTopic]()
+    if any(counts.waiting for counts in apps.apps.values()):
+        topics |= {InspectionTopic.STATEMENTS, InspectionTopic.LOCKS}
     if rates is None:
-        return frozenset()
-    topics = set()
+        return frozenset(topics)
     if rates.in_flight:
         topics |= {InspectionTopic.STATEMENTS, InspectionTopic.DDL}
     if rates.get(SqlMetric.ERRORS):

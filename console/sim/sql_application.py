@@ -8,6 +8,7 @@ import aiomysql
 
 from console.model.application import ProbeOutcome, ProbeResult, SimulatedKind
 from console.sim.physics.sql.layer import BALANCER_HOST
+from console.sim.physics.sql.session import APP_LOGIN
 from console.sim.physics.sql.tables import APP_TABLE
 
 from .application import InProcessApplication
@@ -61,7 +62,10 @@ class SimulatedSqlApplication(InProcessApplication):
         return message
 
     async def _insert(self, order: int) -> None:
-        connection = self._idle.pop() if self._idle else await SimulatedConnection.open(self._run, BALANCER_HOST)
+        if self._idle:
+            connection = self._idle.pop()
+        else:
+            connection = await SimulatedConnection.open(self._run, BALANCER_HOST, APP_LOGIN)
         try:
             await connection.execute(f"INSERT INTO {APP_TABLE} VALUES (%s, %s)", (order, "one book"))  # noqa: S608
         except BaseException:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, Self, TypeVar
 
 from console.sim.physics.sql.errors import SqlError
-from console.sim.physics.sql.session import TidbSession
+from console.sim.physics.sql.session import CONSOLE_LOGIN, Login, TidbSession
 from console.sim.physics.sql.statements import Rows
 from console.sim.physics.world import World
 
@@ -28,8 +28,8 @@ class SimulatedConnection:
         self._rows: Rows = []
 
     @classmethod
-    async def open(cls, run: WorldRunner, host: str) -> Self:
-        return cls(run, await _run_as_driver(run, lambda world: world.sql.connect(host)))
+    async def open(cls, run: WorldRunner, host: str, login: Login = CONSOLE_LOGIN) -> Self:
+        return cls(run, await _run_as_driver(run, lambda world: world.sql.connect(host, login)))
 
     async def cursor(self) -> Self:
         return self

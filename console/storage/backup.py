@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import sqlite3
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import aiosqlite
 
-from console.util.safe_output import clean_structure
+from console.util.safe_output import clean_structure, strip_unprintable
 from console.util.secrets import redact_secrets
 
 from .connection import StorageError, read_check_result
@@ -41,6 +43,7 @@ EXPORTED_TABLES = (
     "drill_attempts",
     "trials",
 )
+PAGE_ROWS = 200  # rows that an export holds in memory
 _JSON_COLUMNS = {
     "targets",
     "params",
@@ -103,25 +106,41 @@ def create_private_file(target: Path) -> None:
         raise StorageError(f"{target}: {error.strerror}") from error
 
 
-async def export_tables(db: Database) -> dict[str, list[dict[str, Any]]]:
-    """Return every row of every table, with JSON columns decoded and secrets redacted. Raises StorageError."""
-    rows_by_table: dict[str, list[dict[str, Any]]] = {}
-    for table in EXPORTED_TABLES:
-        rows = await db.fetch_rows(f"SELECT * FROM {table} ORDER BY rowid")  # noqa: S608 - names of our own
-        rows_by_table[table] = [_export_row(row) for row in rows]
-    return rows_by_table
+async def count_exported_rows(db: Database) -> int:
+    """Return the number of rows in the exported tables. Raises StorageError."""
+    counts = " + ".join(f"(SELECT COUNT(*) FROM {table})" for table in EXPORTED_TABLES)  # noqa: S608 - our names
+    return int((await db.fetch_rows(f"SELECT {counts}"))[0][0])
 
 
-def _export_row(row: sqlite3.Row) -> dict[str, Any]:
-    return {column: _export_value(column, value) for column, value in dict(row).items()}
+async def export_table(db: Database, table: str, *, is_printed: bool = False) -> AsyncIterator[list[dict[str, Any]]]:
+    """Yield a table's rows in pages, with JSON columns decoded and secrets redacted. Raises StorageError.
+
+    No lock is held between pages, so a slow reader never blocks a writer.
+
+    Args:
+        is_printed: Also remove unprintable characters from text columns.
+    """
+    sql = f"SELECT rowid, * FROM {table} WHERE rowid > ? ORDER BY rowid LIMIT {PAGE_ROWS}"  # noqa: S608 - our names
+    last_id = -math.inf
+    while rows := await db.fetch_rows(sql, (last_id,)):
+        last_id = rows[-1][0]
+        columns = rows[0].keys()[1:]
+        yield [{c: _export_value(c, v, is_printed) for c, v in zip(columns, row[1:], strict=True)} for row in rows]
 
 
-def _export_value(column: str, value: Any) -> Any:
+def _export_value(column: str, value: Any, is_printed: bool) -> Any:
     if not isinstance(value, str):
-        return value
-    if column not in _JSON_COLUMNS:
-        return redact_secrets(value)
+        return clean_structure(value) if isinstance(value, float) else value  # JSON has no infinity.
+    stored = _decode_json(value) if column in _JSON_COLUMNS else value
+    exported = redact_secrets(value) if stored is value else clean_structure(stored)
+    # Redaction takes most of the time, so it is repeated only if it could find something new.
+    if is_printed and (exported != stored or strip_unprintable(value) != value):
+        return clean_structure(exported)
+    return exported
+
+
+def _decode_json(text: str) -> Any:
     try:
-        return clean_structure(json.loads(value))
+        return json.loads(text)
     except ValueError:
-        return redact_secrets(value)
+        return text

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 
 import msgspec
@@ -9,6 +10,7 @@ import msgspec
 from console.model.result_summary import build_unmeasured_summary
 from console.model.results.checklist import Checklist
 from console.model.session.tasks import Task
+from console.model.view import Mode
 from console.util.data_folder import find_moved, make_private_folder, refuse_link
 from console.util.input import caps, text_file
 from console.util.safe_output import clean_structure
@@ -29,6 +31,22 @@ def save_checklist(home: Path, checklist: Checklist) -> None:
 def list_checklist_files(home: Path) -> list[Path]:
     """Return the newest files. Their names start with the time."""
     return sorted((home / FOLDER).glob("*.json"), reverse=True)[:MAX_LISTED]
+
+
+class _RecordUse(msgspec.Struct):
+    mode: str = ""
+    recording: str = ""
+
+
+def list_real_recordings(home: Path) -> set[str]:
+    """Return the file names of the recordings of stored tests on real clusters. Raises OSError."""
+    names = set()
+    for path in (home / FOLDER).glob("*.json"):
+        with contextlib.suppress(FileNotFoundError, ValueError, msgspec.DecodeError, RecursionError):
+            use = msgspec.json.decode(text_file.read_file(path, caps.TEST_RESULT), type=_RecordUse)
+            if use.recording and use.mode != Mode.SIMULATED:
+                names.add(use.recording)
+    return names
 
 
 def find_checklist(home: Path, test_id: str) -> Checklist | None:

@@ -17,7 +17,7 @@ from console.util.data_folder import refuse_link
 from .folder import find_network_type
 from .migrations import MIGRATION_STEPS
 from .salvage import insert_rows, salvage_rows
-from .search_index import ensure_indexes
+from .search_index import prepare_indexes
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction
 
@@ -136,7 +136,7 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, use_wal: 
         if result != "ok":
             raise DatabaseDamagedError(f"integrity check failed: {result}")
         _migrate_schema(connection, path)
-        ensure_indexes(connection)
+        prepare_indexes(connection)
     except BaseException:
         connection.close()
         raise

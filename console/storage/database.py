@@ -242,14 +242,18 @@ class Database:
         self._check_open()
         if self._is_copy:
             raise StorageError(f"{self.path}: {self._copy_reason}")
-        connection = self._db._conn
 
-        def run_transaction() -> T:
+        def run_transaction(connection: sqlite3.Connection) -> T:
             with hold_transaction(connection):
                 return work(connection)
 
+        return await self.use_connection(run_transaction)
+
+    async def use_connection(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        """Run `work` in the connection's thread, without a transaction and even on a copy. Raises StorageError."""
+        self._check_open()
         try:
-            return cast("T", await self._db._execute(run_transaction))  # type: ignore[no-untyped-call]
+            return cast("T", await self._db._execute(work, self._db._conn))  # type: ignore[no-untyped-call]
         except sqlite3.Error as error:
             raise StorageError(f"{self.path}: {_describe_error(error)}") from error
 

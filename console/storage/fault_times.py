@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import math
 import time
-from collections.abc import Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
 
 from msgspec import Struct
 
@@ -95,13 +97,17 @@ class FaultTime(Struct, frozen=True):
         return f"{self.kind} on {','.join(sorted(self.components))} ({self.id})"
 
 
-async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
-    """Return all injections that began before `until` (Unix seconds), oldest first. Raises StorageError."""
+async def list_fault_times(db: Database, since: float, until: float = math.inf) -> list[FaultTime]:
+    """Return the injections that may have had an effect in a period (Unix seconds), oldest first.
+
+    Raises StorageError.
+    """
     rows = await db.fetch_rows(
         "SELECT i.id, i.kind, i.lab, i.targets, i.began_wall, i.expires_wall,"  # noqa: S608 - a constant
         f" (SELECT MAX(at_wall) FROM steps WHERE injection = i.id AND i.{ENDED_CONDITION})"
-        " AS ended FROM injections i WHERE i.began_wall < ? ORDER BY i.began_wall, i.id",
-        (until,),
+        " AS ended FROM injections i WHERE i.began_wall < ? AND coalesce(ended, i.expires_wall) >= ?"
+        " ORDER BY i.began_wall, i.id",
+        (until, since - MAX_AFTERMATH_S),
     )
     return [
         FaultTime(
@@ -117,12 +123,25 @@ async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
     ]
 
 
-def find_fault(times: Sequence[FaultTime], lab: str, component: str, began_wall: float) -> FaultTime | None:
-    """Return the newest injection that explains an incident, or None."""
-    for fault in reversed(times):
-        if fault.explains(lab, component, began_wall):
-            return fault
-    return None
+class FaultIndex:
+    """Finds the injection that explains an incident, by examining only the injections around its start."""
+
+    def __init__(self, faults: Iterable[FaultTime]) -> None:
+        self._faults = sorted(faults, key=lambda fault: fault.began_wall)
+        self._starts = [fault.began_wall - MAX_CLOCK_ERROR_S for fault in self._faults]
+        self._latest_ends = list(accumulate((fault.ended_wall + MAX_AFTERMATH_S for fault in self._faults), max))
+
+    def find(self, lab: str, component: str, began_wall: float) -> FaultTime | None:
+        """Return the newest injection that explains an incident, or None."""
+        nearby = self._faults[bisect_left(self._latest_ends, began_wall) : bisect_right(self._starts, began_wall)]
+        return next((fault for fault in reversed(nearby) if fault.explains(lab, component, began_wall)), None)
+
+
+async def _find_causes(db: Database, candidates: Sequence[Ticket]) -> list[tuple[Ticket, FaultTime | None]]:
+    if not candidates:
+        return []
+    faults = FaultIndex(await list_fault_times(db, min(ticket.began_wall for ticket in candidates)))
+    return [(ticket, faults.find(ticket.lab, ticket.component, ticket.began_wall)) for ticket in candidates]
 
 
 def _parse_services(text: str) -> frozenset[str]:
@@ -134,10 +153,8 @@ def _parse_services(text: str) -> frozenset[str]:
 
 async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tuple[Ticket, FaultTime]]:
     """Link tickets to the finished injections that explain them, and return the pairs. Raises StorageError."""
-    faults = await list_fault_times(db, math.inf) if candidates else []
     pairs = []
-    for ticket in candidates:
-        fault = find_fault(faults, ticket.lab, ticket.component, ticket.began_wall)
+    for ticket, fault in await _find_causes(db, candidates):
         if fault is not None and fault.is_over:  # Skip active faults, because the game master may be hiding one.
             pairs.append((ticket, fault))
 
@@ -149,12 +166,7 @@ async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tup
 
 async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[str]:
     """Return the IDs of the tickets caused by an injection, including an active one. Raises StorageError."""
-    faults = await list_fault_times(db, math.inf) if candidates else []
-    return {
-        ticket.id
-        for ticket in candidates
-        if ticket.injection or find_fault(faults, ticket.lab, ticket.component, ticket.began_wall)
-    }
+    return {ticket.id for ticket, fault in await _find_causes(db, candidates) if ticket.injection or fault}
 
 
 async def end_reverted_tickets(db: Database) -> None:

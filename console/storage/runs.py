@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Mapping
-from pathlib import Path
 from sqlite3 import Connection, Row
 from typing import Any, cast
 
 from msgspec import Struct
-from msgspec.structs import fields
 
 from console.model.experiment import Run
 from console.model.results.experiment_titles import resolve_title
@@ -21,10 +20,20 @@ from .database import Database
 FOLDER = "experiments"  # in the data directory, with one subdirectory per run
 
 
-async def list_needed_records(db: Database) -> frozenset[str]:
-    """Return the file names of the recordings that a ticket or a run refers to. Raises StorageError."""
-    rows = await db.fetch_rows("SELECT record FROM tickets UNION SELECT record FROM runs_begun")
-    return frozenset(Path(row["record"]).name for row in rows if row["record"])
+async def list_record_uses(db: Database) -> dict[str, bool]:
+    """Map the file name of each recording that a ticket or run refers to, to whether one still needs it.
+
+    Those are the runs of real clusters, and their tickets that are open, have a user's text, or have an issue. Raises
+    StorageError.
+    """
+    rows = await db.fetch_rows(
+        "SELECT record, max(is_needed AND mode != 'SIMULATED') FROM"
+        " (SELECT record, mode, 1 AS is_needed FROM runs_begun"
+        " UNION ALL SELECT record, mode, state != 'resolved' OR EXISTS (SELECT 1 FROM ticket_entries WHERE ticket = id"
+        " AND what IN ('note', 'acknowledged', 'held', 'resolved', 'issue') AND text != '') FROM tickets)"
+        " WHERE record != '' GROUP BY record ORDER BY 2"  # A moved data directory gives one name two paths.
+    )
+    return {record.rpartition("/")[2]: bool(is_needed) for record, is_needed in rows}
 
 
 class StoredRun(Struct, frozen=True):
@@ -63,6 +72,9 @@ class StoredRun(Struct, frozen=True):
     def outage_s(self) -> float | None:
         """The longest time without a completed operation, or None if it was not recorded."""
         return self.facts.get("outage_s")
+
+
+_SUMMARY_COLUMNS = ", ".join(name for name in StoredRun.__struct_fields__ if name != "journal")
 
 
 async def add_run(db: Database, run: Run, folder: str, journal: dict[str, Any], report: str = "") -> None:
@@ -108,11 +120,24 @@ async def list_runs(db: Database, since: float = 0.0, until: float = 1e12) -> li
     return [_parse_run(db, r) for r in rows]
 
 
+async def list_run_summaries(
+    db: Database, since: float = 0.0, until: float = 1e12, *, fact: str = ""
+) -> list[StoredRun]:
+    """Like `list_runs`, but omit the large journals. Only the entry `fact` of `facts` is kept. Raises StorageError."""
+    extract = """json_object('chaos-console', json_object(?3, json_extract(journal, '$."chaos-console".' || ?3)))"""
+    journal = f"CASE WHEN ?3 = '' THEN '{{}}' WHEN json_valid(journal) THEN {extract} ELSE journal END"
+    rows = await db.fetch_rows(
+        f"SELECT {_SUMMARY_COLUMNS}, {journal} AS journal FROM runs"  # noqa: S608 - ours
+        " WHERE began_wall >= ?1 AND began_wall < ?2 ORDER BY began_wall, id",
+        (since, until, fact),
+    )
+    return [_parse_run(db, r) for r in rows]
+
+
 async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
     """Return the latest runs, newest first, omitting their large journals. Raises StorageError."""
-    columns = ", ".join(f.name for f in fields(StoredRun) if f.name != "journal")
     rows = await db.fetch_rows(
-        f"SELECT {columns}, '{{}}' AS journal FROM runs ORDER BY began_wall DESC, id DESC LIMIT ?",  # noqa: S608 - ours
+        f"SELECT {_SUMMARY_COLUMNS}, '{{}}' AS journal FROM runs ORDER BY began_wall DESC, id DESC LIMIT ?",  # noqa: S608
         (limit,),
     )
     return [_parse_run(db, r) for r in rows]
@@ -120,12 +145,9 @@ async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
 
 async def find_run(db: Database, run_id: str) -> StoredRun | None:
     """Return the run with this ID or unique ID prefix, or None. Raises StorageError."""
-    rows = await db.fetch_rows(
-        "SELECT * FROM runs WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run_id, f"{run_id}%")
-    )
-    exact = [r for r in rows if r["id"] == run_id]
-    matching_rows = exact or (rows if len(rows) == 1 else [])
-    return _parse_run(db, matching_rows[0]) if matching_rows else None
+    rows = await db.fetch_rows("SELECT * FROM runs WHERE id = ?", (run_id,))
+    rows = rows or await db.fetch_rows("SELECT * FROM runs WHERE id LIKE ? ORDER BY id LIMIT 2", (f"{run_id}%",))
+    return _parse_run(db, rows[0]) if len(rows) == 1 else None
 
 
 async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
@@ -153,10 +175,11 @@ async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
 
 
 def _parse_run(db: Database, row: Row) -> StoredRun:
-    values = {k: row[k] for k in row.keys()}  # noqa: SIM118 - a Row iterates over values
+    values = dict(zip(row.keys(), row, strict=True))
     values["experiment"] = resolve_title(values["experiment"])
-    if Path(values["folder"]).parent.name == FOLDER:  # The data directory may have been moved or restored.
-        values["folder"] = str(db.path.parent / FOLDER / Path(values["folder"]).name)
+    parent, name = os.path.split(values["folder"])  # `pathlib` would take most of the time of a long listing.
+    if os.path.basename(parent) == FOLDER:  # The data directory may have been moved or restored.
+        values["folder"] = os.path.join(os.path.dirname(db.path), FOLDER, name)
     return StoredRun(**{**values, "journal": json.loads(values["journal"])})
 
 

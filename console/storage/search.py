@@ -23,6 +23,8 @@ from .search_index import (
     REPORT_INDEX,
     TICKET_INDEX,
     IndexedTable,
+    ensure_indexes,
+    list_outdated_indexes,
 )
 
 MAX_RESULTS = 20  # per result type
@@ -79,8 +81,12 @@ async def search_texts(db: Database, text: str, limit: int = MAX_RESULTS) -> lis
     queries = [(f"{CASELESS_COLUMN}: 1", [word.lower() for word in words])] if words else []
     if prefixes:
         queries.append((f"-{CASELESS_COLUMN}: ({prefixes})", substrings))
+    await db.use_connection(ensure_indexes)
+    outdated = await db.use_connection(list_outdated_indexes)
     results: list[SearchResult] = []
     for place in _SEARCHED_TABLES:
+        if place.indexed in outdated:  # It would miss the newest rows.
+            raise StorageError(f"{place.where.label} records cannot be searched: failed to build the search index")
         by_number: dict[int, SearchResult] = {}
         for match, parts in queries:
             by_number |= await _search_table(db, place, match, parts, limit)
@@ -102,12 +108,7 @@ async def _search_table(
         f" FROM {index} JOIN {p.indexed.table} AS t ON t.{p.indexed.number} = {index}.rowid"
         f" WHERE {index} MATCH ?{conditions} ORDER BY {index}.rowid DESC LIMIT ?"
     )
-    try:
-        rows = await db.fetch_rows(sql, (match, *substrings, limit))
-    except StorageError as error:
-        if "no such" in str(error):
-            raise StorageError(f"{p.where.label} records cannot be searched: no search index ({error})") from error
-        raise
+    rows = await db.fetch_rows(sql, (match, *substrings, limit))
     marks = _JSON_MARKS if p.where in (FoundIn.TICKET, FoundIn.AUDIT) else {}
     results = {}
     for number, name, title, found, at_wall in rows:

@@ -1,7 +1,7 @@
 """The full-text index: one FTS5 table per searchable table, kept up to date by triggers.
 
-The index holds no content of its own, so it can be rebuilt at any time. It is created when the database is opened, if
-it is missing or outdated. If SQLite lacks FTS5, there is no index and searches report an error.
+The index holds no content of its own, so it can be rebuilt at any time. If it is missing or outdated, the next search
+builds it, because that takes seconds and must not delay a revert. If SQLite lacks FTS5, searches report an error.
 
 Chinese, Japanese and Thai have no spaces, so no tokenizer finds their words. The index therefore marks the rows that
 contain any script without case, and `search.py` looks for substrings in those.
@@ -10,7 +10,7 @@ contain any script without case, and `search.py` looks for substrings in those.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 
 from msgspec import Struct
@@ -86,26 +86,40 @@ ADVICE_INDEX = IndexedTable("advice", "number", ("question", "text"))
 ALL_INDEXES = (TICKET_INDEX, HISTORY_INDEX, REPORT_INDEX, AUDIT_INDEX, EVENT_INDEX, ADVICE_INDEX)
 
 
-def ensure_indexes(connection: sqlite3.Connection) -> None:
-    """Create each index that is missing or outdated.
+def list_outdated_indexes(connection: sqlite3.Connection) -> list[IndexedTable]:
+    """Return the tables whose index is missing, incomplete or from another version."""
+    rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
+    have = dict(rows.fetchall())
+    return [each for each in ALL_INDEXES if any(have.get(name) != sql for _, name, sql in each.build_definitions())]
+
+
+def prepare_indexes(connection: sqlite3.Connection) -> None:
+    """Build the outdated indexes of empty tables, and detach the others, whose triggers could make writes fail.
 
     A full disk, a missing table or a SQLite without FTS5 is ignored, so that the rest of the database stays usable.
     """
-    rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
-    have = dict(rows.fetchall())
-    for indexed_table in ALL_INDEXES:
-        definitions = list(indexed_table.build_definitions())
-        if any(have.get(name) != sql for _, name, sql in definitions):
-            with suppress(sqlite3.OperationalError):
-                _create_index(connection, indexed_table, definitions)
+    for indexed in list_outdated_indexes(connection):
+        with suppress(sqlite3.OperationalError):
+            if connection.execute(f"SELECT 1 FROM {indexed.table} LIMIT 1").fetchall():  # noqa: S608 - our names
+                for object_type, name, _ in indexed.build_definitions():
+                    if object_type == "TRIGGER":
+                        connection.execute(f"DROP TRIGGER IF EXISTS {name}")
+            else:
+                _create_index(connection, indexed)
 
 
-def _create_index(
-    connection: sqlite3.Connection, indexed_table: IndexedTable, definitions: Sequence[tuple[str, str, str]]
-) -> None:
+def ensure_indexes(connection: sqlite3.Connection) -> None:
+    """Build each outdated index in its own transaction. One that cannot be built is skipped."""
+    for indexed in list_outdated_indexes(connection):
+        with suppress(sqlite3.OperationalError):
+            _create_index(connection, indexed)
+
+
+def _create_index(connection: sqlite3.Connection, indexed: IndexedTable) -> None:
+    definitions = list(indexed.build_definitions())
     with hold_transaction(connection):
         for object_type, name, _ in reversed(definitions):
             connection.execute(f"DROP {object_type} IF EXISTS {name}")
         for _, _, sql in definitions:
             connection.execute(sql)
-        connection.execute(f"INSERT INTO {indexed_table.index}({indexed_table.index}) VALUES ('rebuild')")  # noqa: S608 - our names
+        connection.execute(f"INSERT INTO {indexed.index}({indexed.index}) VALUES ('rebuild')")  # noqa: S608 - our names

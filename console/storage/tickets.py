@@ -7,18 +7,21 @@ update it.
 
 from __future__ import annotations
 
+import asyncio
 import json
+import os
 import time
 from collections.abc import Mapping, Sequence
 from sqlite3 import Connection, Row
 from typing import Any, NamedTuple
 
 from msgspec import Struct
-from msgspec.structs import fields
 
 from console.model.incidents.diagnosis import SEVERITIES
 from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket, TicketAct, TicketEntry, TicketEvent, TicketState
+from console.util.data_folder import find_moved
 from console.util.safe_output import clean_line, clean_structure
+from console.util.structs import replace
 
 from .database import Database
 
@@ -30,8 +33,7 @@ _STATE_AFTER = {
     TicketAct.HOLD: TicketState.HELD,
     TicketAct.RESOLVE: TicketState.RESOLVED,
 }
-
-
+_UNSTORED_FIELDS = ("incidents", "is_record_expired")
 ISSUE_ENTRY = "issue"  # history entry that holds the issue URL
 
 
@@ -248,7 +250,7 @@ async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text:
 
     result = await db.transact(change_state)
     assert result is not None, "the ticket was found in the same transaction"
-    return _parse_ticket(result)
+    return parse_ticket(result)
 
 
 async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False, most: int = 500) -> list[Ticket]:
@@ -258,7 +260,7 @@ async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False,
         " ORDER BY state = 'resolved', last_wall DESC, number DESC LIMIT ?",
         (lab, lab, int(unresolved), most),
     )
-    return [_parse_ticket(row) for row in rows]
+    return await _parse_with_expiry(db, rows)
 
 
 async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> list[Ticket]:
@@ -266,13 +268,13 @@ async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> li
     rows = await db.fetch_rows(
         "SELECT * FROM tickets WHERE lab = ? AND over_wall IS NULL AND last_wall < ?", (lab, before_wall)
     )
-    return [_parse_ticket(row) for row in rows]
+    return [parse_ticket(row) for row in rows]
 
 
 async def find_ticket(db: Database, ticket: str) -> Ticket | None:
     """Return a ticket by its case-insensitive ID, or None. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM tickets WHERE id = ?", (ticket.strip().upper(),))
-    return _parse_ticket(rows[0]) if rows else None
+    return next(iter(await _parse_with_expiry(db, rows)), None)
 
 
 async def list_entries(db: Database, ticket: str) -> list[TicketEntry]:
@@ -290,7 +292,7 @@ async def find_similar_tickets(db: Database, lab: str, component: str, symptom: 
         " ORDER BY (component = ?) + (symptom = ?) DESC, last_wall DESC LIMIT ?",
         (lab, component, symptom, component, symptom, limit),
     )
-    return [_parse_ticket(row) for row in rows]
+    return [parse_ticket(row) for row in rows]
 
 
 def _find_matching_ticket(connection: Connection, snapshot: IncidentSnapshot) -> Row | None:
@@ -371,8 +373,17 @@ def _add_entry(
     )
 
 
-def _parse_ticket(row: Row) -> Ticket:
-    values: dict[str, Any] = {field.name: row[field.name] for field in fields(Ticket) if field.name != "incidents"}
+async def _parse_with_expiry(db: Database, rows: Sequence[Row]) -> list[Ticket]:
+    def list_expired() -> set[str]:
+        paths = {row["record"]: find_moved(row["record"], db.path.parent) for row in rows if row["record"]}
+        return {record for record, path in paths.items() if not (os.path.exists(path) or os.path.exists(f"{path}.gz"))}
+
+    expired = await asyncio.to_thread(list_expired) if any(row["record"] for row in rows) else ()
+    return [replace(parse_ticket(row), is_record_expired=row["record"] in expired) for row in rows]
+
+
+def parse_ticket(row: Row) -> Ticket:
+    values: dict[str, Any] = {name: row[name] for name in Ticket.__struct_fields__ if name not in _UNSTORED_FIELDS}
     values["evidence"] = tuple(json.loads(values["evidence"]))
     values["diagnosis"] = json.loads(values["diagnosis"])
     values["state"] = TicketState(values["state"])

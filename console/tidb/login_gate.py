@@ -8,7 +8,9 @@ from typing import Any
 
 import aiomysql
 
-from .sql_errors import ACCOUNT_BLOCKED_CODES, LOGIN_DENIED_CODES, classify_error
+from console.model.sql.error_codes import LOGIN_CODES
+
+from .sql_errors import classify_error
 
 
 class LoginGate:
@@ -38,7 +40,7 @@ class LoginGate:
         try:
             connection = await connect()
         except aiomysql.Error as error:
-            if classify_error(error) in (*LOGIN_DENIED_CODES, *ACCOUNT_BLOCKED_CODES):
+            if classify_error(error) in LOGIN_CODES:
                 self._rejection = error.args
             raise
         self._was_accepted = True

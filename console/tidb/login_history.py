@@ -53,12 +53,16 @@ class LoginHistory:
 
     Args:
         should_retry: Allow one login despite earlier results.
+        is_separate: Keep the results for `address` apart from the cluster's other logins.
     """
 
-    def __init__(self, home: Path, pd: PdClient, address: str = "", *, should_retry: bool = False) -> None:
+    def __init__(
+        self, home: Path, pd: PdClient, address: str = "", *, should_retry: bool = False, is_separate: bool = False
+    ) -> None:
         self._folder = home / FOLDER_NAME
         self._pd = pd
         self._should_retry = should_retry
+        self._is_separate = is_separate
         self._cluster_id = ""
         self._credentials: Sequence[object] = ()
         self._address = address
@@ -73,7 +77,9 @@ class LoginHistory:
                 self._cluster_id = read_cluster_id((await self._pd.request_any("GET", "/members")).body)
         if not self._cluster_id:
             raise SqlSetupError("PD has not reported the cluster ID, which is needed to look up rejected logins")
-        scopes = filter(None, (self._cluster_id, self._address))
+        scopes = list(filter(None, (self._cluster_id, self._address)))
+        if self._is_separate:
+            scopes = [" ".join(scopes)]
         self._file_names = [await asyncio.to_thread(_build_file_name, scope, credentials) for scope in scopes]
         self._credentials = credentials
 

@@ -18,6 +18,7 @@ from console.tikv.pd_client import PdClient
 from . import sql_errors
 from .login_history import RETRY_ADVICE, LoginHistory, LoginRecord
 from .sql_connection import open_connection
+from .sql_grants import require_process_grant
 from .sql_identity import verify_cluster
 from .sql_inspection import QUERY_TIMEOUT_S, inspect_sessions
 from .sql_pool import SqlSession, read_login
@@ -150,6 +151,31 @@ class SqlAccess:
                 reason = f"login failed ({describe_code(sql_errors.classify_error(error))})"
                 return SqlInspection(problem=self.login_problem or reason)
 
+    async def open_session(self, address: str) -> SqlSession | None:
+        """Log in to monitor, and leave the connection open. Return None if that fails, or could lock the account.
+
+        Raises SqlSetupError if the login works, but at another cluster or without the privilege to monitor.
+        """
+        session = SqlSession(address)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(session.close)
+            try:
+                await self._open_session(session)
+                await self._verify_cluster(session)
+                async with asyncio.timeout(QUERY_TIMEOUT_S):
+                    await require_process_grant(session)
+            except Exception as error:  # The driver can raise any exception on malformed input.
+                if isinstance(error, sql_errors.SqlSetupError) and session.connection is not None:
+                    raise
+                return None
+            cleanup.pop_all()
+        return session
+
+    @property
+    def is_login_accepted(self) -> bool:
+        """Whether the credentials have worked, and have not been rejected since."""
+        return self._has_logged_in and not self._is_blocked
+
     async def close(self) -> None:
         """Abandon a login that is still in flight."""
         if self._slow_login is not None:
@@ -191,16 +217,19 @@ class SqlAccess:
 
     @contextlib.asynccontextmanager
     async def _log_in(self, address: str) -> AsyncIterator[SqlSession]:
-        timeout_s = LOGIN_TIMEOUT_S if self._has_logged_in else FIRST_LOGIN_TIMEOUT_S
         session = SqlSession(address)
         with contextlib.closing(session):
-            await self._load_credentials()
-            async with asyncio.timeout(timeout_s), self._login_lock:
-                await self._connect_unless_rejected(session)
+            await self._open_session(session)
             yield session
             if session.connection is not None:
                 with contextlib.suppress(OSError):
                     await session.connection.ensure_closed()
+
+    async def _open_session(self, session: SqlSession) -> None:
+        timeout_s = LOGIN_TIMEOUT_S if self._has_logged_in else FIRST_LOGIN_TIMEOUT_S
+        await self._load_credentials()
+        async with asyncio.timeout(timeout_s), self._login_lock:
+            await self._connect_unless_rejected(session)
 
     async def _connect_unless_rejected(self, session: SqlSession) -> None:
         await self._load_credentials()  # The login that held the lock may have been rejected.

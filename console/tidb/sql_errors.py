@@ -7,12 +7,10 @@ import ssl
 import aiomysql
 
 from console.model.platform import PlatformError
-from console.model.sql.error_codes import OTHER_CODE, TIMEOUT_CODE
+from console.model.sql.error_codes import LOGIN_DENIED_CODES, OTHER_CODE, TIMEOUT_CODE
 
 # From TiDB's "Error Codes": deadlock, row changed after SELECT FOR UPDATE, retryable commit, and write conflict.
 CONFLICT_CODES = ("1213", "8002", "8022", "9007")
-LOGIN_DENIED_CODES = ("1045", "1251", "1698")
-ACCOUNT_BLOCKED_CODES = ("1862", "3118", "3955")  # password expired, locked, and locked after failed logins
 DENIED_CODES = (*LOGIN_DENIED_CODES, "1044", "1142", "1227", "8121")
 # These say nothing about the credentials.
 OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", *map(str, range(9001, 9020)))

@@ -1,4 +1,4 @@
-"""Checks, without writing, that the SQL user can create, use and drop the console's test databases."""
+"""Checks, without writing, that the SQL user can monitor, and can create, use and drop the test databases."""
 
 from __future__ import annotations
 
@@ -22,10 +22,24 @@ _GLOB_BY_WILDCARD = {"%": "*", "_": "?"}
 
 async def require_grants(session: SqlSession) -> None:
     """Raise SqlSetupError if the user lacks a privilege. TiDB's list includes those of the active roles."""
-    grants = [str(row[0]) for row in (await session.execute("SHOW GRANTS"))[:MAX_GRANTS]]
+    grants = await _read_grants(session)
     if missing := list_missing_privileges(grants):
         remedy = f"as an administrator, run: GRANT ALL ON `{DATABASE_PREFIX}%`.* TO {_find_account(grants)}"
         raise SqlSetupError(f"the SQL user is denied {join_words(missing)} on the test databases; {remedy}")
+
+
+async def require_process_grant(session: SqlSession) -> None:
+    """Raise SqlSetupError unless the user sees other users' statements. Without that, every app would look idle."""
+    grants = await _read_grants(session)
+    matches = (match for grant in grants if (match := _GRANT.match(grant)) and match["database"] == "*")
+    granted = {privilege.strip() for match in matches for privilege in match["privileges"].split(",")}
+    if granted.isdisjoint(("PROCESS", "ALL PRIVILEGES")):
+        remedy = f"as an administrator, run: GRANT PROCESS ON *.* TO {_find_account(grants)}"
+        raise SqlSetupError(f"the SQL user cannot see other users; {remedy}")
+
+
+async def _read_grants(session: SqlSession) -> list[str]:
+    return [str(row[0]) for row in (await session.execute("SHOW GRANTS"))[:MAX_GRANTS]]
 
 
 def _find_account(grants: Iterable[str]) -> str:

@@ -31,21 +31,21 @@ MAX_ROWS = 10  # Background jobs must not crowd out the app's statements.
 MAX_TEXT_LENGTH = 160
 RATE_INTERVAL_S = 1.0
 MIN_SUMMARY_WINDOW_S = 120  # TiDB starts a new window every 30 minutes, which may show only the incident.
-_SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"
+SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"
 # Some system tables ignore the time limit and a closed connection, so an earlier query of any console may still run.
-_EARLIER_QUERIES = f"""{_SELECT} COUNT(*) FROM information_schema.cluster_processlist
-WHERE id != CONNECTION_ID() AND time >= {QUERY_TIMEOUT_S:.0f} AND INSTR(info, '{_SELECT}') = 1 LIMIT 1"""
+_EARLIER_QUERIES = f"""{SELECT} COUNT(*) FROM information_schema.cluster_processlist
+WHERE id != CONNECTION_ID() AND time >= {QUERY_TIMEOUT_S:.0f} AND INSTR(info, '{SELECT}') = 1 LIMIT 1"""
 # A transaction ID is a timestamp, with Unix milliseconds above the low 18 bits. Unlike `start_time`, it has no zone.
-_TRANSACTIONS = f"""{_SELECT} trx.session_id, trx.user, UNIX_TIMESTAMP() - CAST((trx.id >> 18) DIV 1000 AS SIGNED),
+_TRANSACTIONS = f"""{SELECT} trx.session_id, trx.user, UNIX_TIMESTAMP() - CAST((trx.id >> 18) DIV 1000 AS SIGNED),
 trx.state, IFNULL(waits.waiters, 0), waits.table_name FROM information_schema.cluster_tidb_trx AS trx LEFT JOIN (
 SELECT current_holding_trx_id AS id, COUNT(*) AS waiters,
 MIN(CONCAT(key_info->>'$.db_name', '.', key_info->>'$.table_name')) AS table_name
 FROM information_schema.data_lock_waits GROUP BY 1) AS waits ON waits.id = trx.id
 WHERE trx.session_id != CONNECTION_ID() ORDER BY waits.id IS NULL, trx.state = 'LockWaiting', trx.id LIMIT {MAX_ROWS}"""
-_STATEMENTS = f"""{_SELECT} digest, user, COUNT(*), MAX(time) FROM information_schema.cluster_processlist
+_STATEMENTS = f"""{SELECT} digest, user, COUNT(*), MAX(time) FROM information_schema.cluster_processlist
 WHERE command != 'Sleep' AND id != CONNECTION_ID() GROUP BY 1, 2 ORDER BY 3 DESC, 4 DESC LIMIT {MAX_ROWS}"""
 # These times are compared only with each other, because `NOW()` can be in another zone.
-_HISTORY = f"""{_SELECT} digest, MIN(text), TIMESTAMPDIFF(SECOND, MIN(opened), MAX(last_run)),
+_HISTORY = f"""{SELECT} digest, MIN(text), TIMESTAMPDIFF(SECOND, MIN(opened), MAX(last_run)),
 TIMESTAMPDIFF(SECOND, MIN(first_run), MAX(last_run)), TIMESTAMPDIFF(SECOND, MAX(first_run), MAX(last_run)),
 SUM(executions), SUM(latency) / 1e9 FROM (SELECT digest, MIN(LEFT(digest_text, {MAX_TEXT_LENGTH})) AS text,
 MIN(summary_begin_time) AS opened, MIN(first_seen) AS first_run, MAX(last_seen) AS last_run,
@@ -56,7 +56,7 @@ _LONG_HISTORY = _HISTORY.replace(
     "cluster_statements_summary\nWHERE",
     "cluster_statements_summary_history\nWHERE summary_end_time >= NOW() - INTERVAL 1 HOUR AND",
 )
-_DDL_JOBS = f"""{_SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
+_DDL_JOBS = f"""{SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
 TIMESTAMPDIFF(SECOND, create_time, NOW()) FROM information_schema.ddl_jobs LIMIT {MAX_ROWS}"""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 MISSING_GRANT = "the SQL user needs GRANT PROCESS ON *.*"

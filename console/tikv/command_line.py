@@ -30,6 +30,7 @@ _BINDING_FLAGS = ("--addr", "-A", "--client-urls", "--status-addr")
 _ANY_HOST = ("0.0.0.0", "::", "")  # noqa: S104 - the host of a process that listens on all interfaces
 _VARIABLE_PATTERN = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)\}?")
 _TOOL_COMMANDS = ("cli", "redo", "dttool", "version")  # subcommands of `cdc` and `tiflash` that are not servers
+_WORKER_PROGRAM = "tikv-worker"  # runs from the TiKV image, but is not a store
 MAX_WORDS = 400
 MAX_VARIABLE_LENGTH = 500  # caps each substitution, since a script may repeat a variable thousands of times
 
@@ -66,6 +67,8 @@ def find_program_role(image: str, command: Sequence[str]) -> Role:
                 return role
         elif role is not None:
             return Role.OTHER if _is_microservice(following_words) else role
+    if any(word.rsplit("/", 1)[-1] == _WORKER_PROGRAM for word in command):
+        return Role.OTHER
     match = _IMAGE_PATTERN.search(image)
     return _ROLE_BY_IMAGE[match[1]] if match else Role.OTHER
 

@@ -29,10 +29,10 @@ ROLES_BY_SELECTOR: dict[str, tuple[Role, ...]] = {
     "random:store": (Role.STORE,),
     **{f"random:{role}": (role,) for role in SERVER_ROLES if role is not Role.STORE},
 }
-SEED_PATTERN = r"(?:@(?P<seed>\d+))?"
-RANDOM_PATTERN = re.compile(rf"random(?::(?P<role>{'|'.join(SERVER_ROLES)}))?(?::(?P<n>\d+))?{SEED_PATTERN}")
-ALL_BUT_PATTERN = re.compile(rf"[nN]-(?P<n>\d+){SEED_PATTERN}")
-SHARE_PATTERN = re.compile(rf"(?P<share>\d+(?:\.\d+)?)\s*%{SEED_PATTERN}")
+SEED_PATTERN = r"(?:@(?P<seed>\d{1,40}))?"
+RANDOM_PATTERN = re.compile(rf"random(?::(?P<role>{'|'.join(SERVER_ROLES)}))?(?::(?P<n>\d{{1,9}}))?{SEED_PATTERN}")
+ALL_BUT_PATTERN = re.compile(rf"[nN]-(?P<n>\d{{1,9}}){SEED_PATTERN}")
+SHARE_PATTERN = re.compile(rf"(?P<share>\d{{1,9}}(?:\.\d+)?)\s*%{SEED_PATTERN}")
 REGION_PATTERN = re.compile(r"(?P<which>stores?)-of-region:(?P<id>.*)")
 PLACE_PATTERN = re.compile(r"(?P<kind>host|zone):(?P<place>\S+)")
 ANY_PLACE = "any"  # `host:any` selects everything on one random host

@@ -12,6 +12,7 @@ from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode, View
+from console.monitor.impact.app_text import list_affected, list_stalled
 from console.monitor.impact.cluster_status import Impact
 
 # A workload is silent after this many reporting intervals without output, but never sooner than `MIN_SILENCE_S`.
@@ -237,6 +238,6 @@ def find_stalest_source(
 
 def choose_impact_tone(impact: ImpactSummary) -> str:
     """Return the style for a fault's client impact: red for an outage and amber for a lesser impact."""
-    if impact.select(ImpactType.STALLED) or impact.select(ImpactType.BLOCKED):
+    if impact.select(ImpactType.STALLED) or impact.select(ImpactType.BLOCKED) or list_stalled(impact):
         return "bad"
-    return "warn" if impact.periods else "t"
+    return "warn" if impact.periods or list_affected(impact) else "t"

@@ -36,16 +36,20 @@ def calculate_beat_delay(seconds: float) -> float:
     return max(1, round((now + step) / step) - now // step) * step - now % step
 
 
+BASE_OPEN_FILES = 4096  # a macOS shell starts with 256, which a small simulated cluster exceeds
 FILES_PER_STORE = 4
+MACOS_MAX_OPEN_FILES = 10240  # macOS may reject a higher soft limit, although it reports no hard limit
 
 
-def allow_files_for(stores: int) -> None:
-    """Raise the open file limit to what the given number of stores requires, up to the hard limit."""
+def allow_files_for(stores: int = 0) -> None:
+    """Raise the open file limit to what the console needs for this many stores, up to the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed_files = FILES_PER_STORE * stores
-    if 0 <= soft < needed_files:
-        with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (min(needed_files, hard) if hard >= 0 else needed_files, hard))
+    needed_files = BASE_OPEN_FILES + FILES_PER_STORE * stores
+    for limit in (needed_files, min(needed_files, MACOS_MAX_OPEN_FILES)):
+        if 0 <= soft < limit:
+            with contextlib.suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (min(limit, hard) if hard >= 0 else limit, hard))
+                return
 
 
 @contextmanager

@@ -13,6 +13,7 @@ _REPLACEMENTS = tuple(
     for pattern, replacement in (
         (r"\b[a-z][a-z0-9+]*://[^\s'\"`(),;]*", "an address"),
         (r"\b[\w.-]+@[\w.-]+ pid \d+", "the operator"),
+        (r"\bSQL login of .+? at ", "SQL login at "),
         (r"\b(pid|process) \d+", "its process"),
         (r"\b\d{1,3}(\.\d{1,3}){3}(:\d+)?|\[[0-9a-fA-F]*:[0-9a-fA-F:]+\](:\d+)?", "an address"),
         (r"\b(?![\w.-]*\.(?:rs|go|cc|py):)[a-zA-Z][\w-]*(\.[\w-]+)+:\d+", "an address"),

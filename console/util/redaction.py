@@ -85,8 +85,8 @@ _SECRET_PREFIXES = (
         _NAME_HINTS,
         has_name=True,
     ),
-    # A command-line option whose value is the next word: `--password VALUE`.
-    _SecretPrefix(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
+    # A command-line option whose value is the next word: `--password VALUE`. A leading literal is found faster.
+    _SecretPrefix(re.compile(r"(-(?<![\w.-]-)[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
     # An XML element: `<password>VALUE`.
     _SecretPrefix(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, has_name=True),
     # A keyword of Redis, SQL or .netrc, such as `IDENTIFIED BY VALUE`.
@@ -98,7 +98,7 @@ _SECRET_PREFIXES = (
             r"|login\s{1,9}\S{1,64}\s{1,9}password)\s++"  # .netrc
             r"|(?:password|passphrase)\s++(?=['\"]))"  # these also occur in prose, so a quote must follow
         ),
-        ("pass", "masterauth", "identified"),
+        ("requirepass", "password", "passphrase", "masterauth", "identified"),
     ),
     # An HTTP authentication scheme, unless the next word looks like prose.
     _SecretPrefix(
@@ -129,7 +129,7 @@ _SECRET_PREFIXES = (
             r"(?>[\"',]*+\s++)?+"  # an optional space,
             r"(?![\s-])"  # and something other than the next option
         ),
-        ("-p", "-a", "-w"),
+        ("mysql", "mariadb", "mycli", "sshpass", "redis-cli", "mongo", "ldap", "docker login"),
     ),
 )  # fmt: skip
 
@@ -166,8 +166,10 @@ def redact_shapes(text: str) -> str:
         text = _URL_PATTERN.sub(_redact_url, text)
         text = _ACCOUNT_PATTERN.sub(_redact_account, text)
     lowercase = text.lower()
+    has_name_hint = any(map(lowercase.__contains__, _NAME_HINTS))
     for prefix in _SECRET_PREFIXES:
-        if any(map(lowercase.__contains__, prefix.hints)):
+        has_hint = has_name_hint if prefix.hints is _NAME_HINTS else any(map(lowercase.__contains__, prefix.hints))
+        if has_hint:
             text = _redact_after_prefix(text, prefix)
     return text
 

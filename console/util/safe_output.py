@@ -19,6 +19,7 @@ _ESCAPE_SEQUENCES = re.compile(
 )
 _INVISIBLE_CATEGORIES = {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 _LINE_SPACES = "\t\n\r"
+_PRINTABLE_ASCII = bytes(range(0x20, 0x7F))
 _REDACTION_MARGIN = 1000  # characters read beyond the limit, because a truncated secret is not recognized
 _SPACES_TO_BLANKS = str.maketrans(_LINE_SPACES, "   ")
 
@@ -29,6 +30,8 @@ def strip_unprintable(text: str, kept_characters: str = _LINE_SPACES) -> str:
     The result is safe to write to any terminal or file.
     """
     if text.isprintable():
+        return text
+    if text.isascii() and not text.encode().translate(None, _PRINTABLE_ASCII + kept_characters.encode()):
         return text
     text = _ESCAPE_SEQUENCES.sub("", text)
     return "".join(ch for ch in text if ch in kept_characters or unicodedata.category(ch) not in _INVISIBLE_CATEGORIES)
@@ -169,7 +172,8 @@ def _clean_sequence(items: Iterable[Any], name: str, depth: int, max_length: int
     cleaned_items = []
     item_name = name
     for item in items:
-        cleaned_items.append(_clean_value(item, item_name, depth + 1, max_length))
+        is_plain_number = type(item) in _NUMBER_TYPES and -COUNTERS_END < item < COUNTERS_END
+        cleaned_items.append(item if is_plain_number else _clean_value(item, item_name, depth + 1, max_length))
         is_option = isinstance(item, str) and item.startswith("--")
         item_name = item if is_option else name
     return cleaned_items
@@ -229,12 +233,17 @@ def _redact_named_value(name: str, text: str) -> str | None:
 
 
 def escape_markdown(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    """Escape untrusted text for Markdown. The result is one line without escape sequences or HTML tags."""
-    return _TAG_START.sub("&lt;", clean_line(text, limit))
+    """Escape untrusted text for Markdown. The result is one line that starts no block, tag, link or image.
+
+    Emphasis and code spans are left alone, because a backslash would show inside the code spans of commands.
+    """
+    return _MARKDOWN_SYNTAX.sub(r"\\", _TAG_START.sub("&lt;", clean_line(text, limit)))
 
 
 def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
     return escape_markdown(text, limit).replace("|", "\\|")
 
 
-_TAG_START = re.compile(r"<(?=[A-Za-z/!?])")
+_TAG_START = re.compile(r"<(?=[A-Za-z/!?]|[^\s<>]*@)")
+# Where a backslash goes: before a link's destination, and before a heading, quote, list, fence or link definition.
+_MARKDOWN_SYNTAX = re.compile(r"(?<=\])(?=\()|^ *(?=#+(?: |$)|>(?![\d=])|[-+*] |[-=*_`~]{3}|\[.*\]:)|(?<=^\d)(?=[.)] )")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 from itertools import pairwise
+from string import ascii_lowercase, ascii_uppercase, digits
 
 # Minimum number of characters after each token prefix. Vendors publish these prefixes for secret scanners.
 _MIN_LENGTH_BY_PREFIX = {
@@ -52,17 +53,21 @@ _SPELLED_WORD = re.compile(r"[a-z]{3,}+")
 _MIN_LETTERS_PER_CASE = 3
 _MAX_SPELLED_SHARE = 0.5  # share of characters in lowercase words; 0.2 on average in random Base64
 _MIN_CHANGE_SHARE = 0.27  # share of characters whose class differs from the previous one; 0.55 in random Base64
+# Maps digits to `d`, uppercase letters to `u` and lowercase letters to `l`, and drops the other characters of a run.
+_CHARACTER_CLASSES = str.maketrans(digits + ascii_uppercase + ascii_lowercase, "d" * 10 + "u" * 26 + "l" * 26, "+/_=-")
 
 
 def _is_random(run: str) -> bool:
     """Return whether letter case and digits are mixed as in a random string, unlike in names, paths and IDs."""
+    if run.translate(_CHARACTER_CLASSES).count("u") < _MIN_LETTERS_PER_CASE:  # as in most hashes and IDs
+        return False
     parts = run.split("/")
     if sum(part.isalpha() and part.islower() for part in parts) > 1:  # a path, which may end in a token
         return any(_is_random(part) for part in parts)
-    classes = "".join(_classify_character(character) for character in run if character.isalnum())
+    classes = run.translate(_CHARACTER_CLASSES)
     if len(run) < _MIN_RANDOM_LENGTH or "d" not in classes:
         return False
-    if min(classes.count("u"), classes.count("l")) < _MIN_LETTERS_PER_CASE:
+    if classes.count("l") < _MIN_LETTERS_PER_CASE:
         return False
     spelled_length = sum(len(word) for word in _SPELLED_WORD.findall(run))
     class_changes = sum(previous != current for previous, current in pairwise(classes))
@@ -71,7 +76,14 @@ def _is_random(run: str) -> bool:
 
 def hide_tokens(text: str, replacement: str) -> str:
     """Replace all access tokens in the text."""
+    # Tokens contain no whitespace, so it is enough to scan the long words of prose.
+    long_words = " ".join([word for word in text.split() if len(word) >= _MIN_TOKEN_LENGTH])
+    if not long_words or _replace_tokens(long_words, replacement) == long_words:
+        return text
+    return _replace_tokens(text, replacement)
 
+
+def _replace_tokens(text: str, replacement: str) -> str:
     def redact_random(match: re.Match[str]) -> str:
         before = text[max(0, match.start() - _MAX_DIGEST_PREFIX_LENGTH) : match.start()]
         return replacement if _is_random(match[0]) and not _DIGEST_PREFIX.search(before) else match[0]
@@ -147,10 +159,3 @@ def is_secret_name(name: str) -> bool:
     if last_word in _QUALIFIER_WORDS:
         return previous_word in _SECRET_WORDS
     return last_word in _SECRET_WORDS
-
-
-def _classify_character(character: str) -> str:
-    """Return `d` for a digit, `u` for an uppercase letter, and `l` for anything else."""
-    if character.isdigit():
-        return "d"
-    return "u" if character.isupper() else "l"

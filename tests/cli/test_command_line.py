@@ -152,7 +152,7 @@ def test_offline_commands_work_without_a_cluster(arguments: tuple[str, ...]) -> 
 @pytest.mark.thorough
 def test_help_omits_unset_limits() -> None:
     help_text = run_console("inject", "--help").stdout
-    assert "--for TIME" in help_text
+    assert "--for, --duration TIME" in help_text
     assert "None" not in help_text
 
 

@@ -7,10 +7,16 @@ from pathlib import Path
 import pytest
 
 from console.sim.server import SimServer
+from tests.ui.terminal.pty_app import Terminal
 
 from .console_process import run_console
 
 pytestmark = pytest.mark.thorough
+MACOS_SHIMS = str(Path(__file__).with_name("macos"))
+
+
+class ConsoleTerminal(Terminal):
+    program = ("-m", "console")
 
 
 @pytest.fixture
@@ -18,8 +24,7 @@ def run_on_macos(tmp_path):
     """Return a CLI runner whose `sitecustomize` hides /proc and Linux system calls, and emulates BSD sockets."""
 
     def run(*words, **environment):
-        macos_shims = str(Path(__file__).with_name("macos"))
-        return run_console(*words, PYTHONPATH=macos_shims, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
+        return run_console(*words, PYTHONPATH=MACOS_SHIMS, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
 
     return run
 
@@ -55,6 +60,21 @@ def read_audit(run):
 def test_a_demo_is_recorded(run_on_macos, tmp_path):
     result = run_on_macos("demo", "--record", str(tmp_path / "demo.cast"), "--seed", "1")
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.longest
+def test_the_whole_simulated_demo_fits_the_open_file_limit(tmp_path):
+    """The demo needs a terminal here. Without one, it runs in virtual time and opens no sockets."""
+    words = ("demo", "--sim", "--auto", "--seed", "1", "--tidb", "3", "--stores", "6")
+    with ConsoleTerminal(*words, PYTHONPATH=MACOS_SHIMS, CHAOS_CONSOLE_HOME=str(tmp_path / "state")) as terminal:
+        while not (reports := list(tmp_path.glob("state/experiments/*/report.md"))):
+            assert terminal.process.poll() is None, terminal.output[-2000:]
+            terminal.pause()
+        terminal.pause()
+    assert "HYPOTHESIS_CONFIRMED" in reports[0].read_text()
+    log = (tmp_path / "state/console.log").read_text()
+    assert "Too many open files" not in log
+    assert "incident i1 opened: tikv0" in log  # no invented incident precedes the fault
 
 
 def test_local_says_that_it_needs_linux(run_on_macos):

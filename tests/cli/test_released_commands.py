@@ -1,6 +1,7 @@
-"""Test that the released commands, options and arguments still work; `released_commands.txt` lists those of 0.1.0.
+"""Test that the released commands, options and arguments still work; `released_commands.txt` lists them.
 
-A line is one command with its arguments and the spellings of its options. Lines are only ever added.
+A line is one command with its arguments and the spellings of its options. Remove a spelling only if
+neither the manual nor the help shows it.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ Tests start and stop the lab with the console's `up` and `down` commands.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +31,9 @@ IMAGE_VARIABLES = ("PD_IMAGE", "TIKV_IMAGE", "YCSB_IMAGE")
 ENTRY_POINT = 'ENTRYPOINT ["/pd-server"]'  # matches the PD image; the Compose file sets the other entry points
 PROJECT_FILTER = "label=com.docker.compose.project="
 CLIENT_RATE = "150"  # operations per second; low enough for the Python mocks on a small machine
+# Every lab starts with this in its Docker config, as on a company laptop. Nothing listens on the port.
+PROXY_URL = "http://127.0.0.1:1"
+PROXIES = {"default": dict.fromkeys(("httpProxy", "httpsProxy", "ftpProxy", "allProxy"), PROXY_URL)}
 
 
 class Shipped(DockerEnv):
@@ -46,7 +50,12 @@ class Shipped(DockerEnv):
 
     def create_shell(self, home: Path, **more: str) -> Shell:
         """Return a shell for this engine, with the variables that the Compose file reads."""
+        config_directory = home / "docker"
+        config_directory.mkdir(parents=True, exist_ok=True)
+        config = {"proxies": PROXIES, "cliPluginsExtraDirs": [str(Path.home() / ".docker/cli-plugins")]}
+        (config_directory / "config.json").write_text(json.dumps(config))
         ours = {
+            "DOCKER_CONFIG": str(config_directory),
             **dict.fromkeys(IMAGE_VARIABLES, self.image),
             **{name: str(self._ports.enter_context(reserve_port())) for name in PORT_VARIABLES},
         }

@@ -15,7 +15,7 @@ import pytest
 from console.model.exit_codes import ExitCode
 
 from .conftest import ENGINE_URL, explain_no_lab
-from .shipped import Shipped, read_error_line
+from .shipped import PROXY_URL, Shipped, read_error_line
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("whole labs"), pytest.mark.thorough]
 MAX_OPEN_FILES = 20_000  # the limit in the Compose file; a TiKV of this configuration needs no more
@@ -59,6 +59,15 @@ async def test_open_file_limit_is_applied_to_container(shipped: Shipped) -> None
     )  # fmt: skip
     limits = (await shipped.inspect_named(found.strip()))["HostConfig"]["Ulimits"]
     assert limits == [{"Name": "nofile", "Hard": MAX_OPEN_FILES, "Soft": MAX_OPEN_FILES}]
+
+
+async def test_docker_proxy_setting_reaches_no_container(shipped: Shipped) -> None:
+    containers = shipped.run_docker_now("ps", "-q", "--filter", f"label=com.docker.compose.project={shipped.project}")
+    assert containers.split()
+    for container in containers.split():  # With Compose 1, `docker inspect` also lists the overridden values.
+        variables = shipped.run_docker_now("exec", container, "cat", "/proc/1/environ")
+        assert "HTTP_PROXY=" in variables
+        assert PROXY_URL not in variables
 
 
 async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Shipped, tmp_path: Path) -> None:

@@ -374,7 +374,7 @@ class SimEnv(LabEnv):
         await self.run_docker("rm", "-f", self.name(service))
         given = [word for k, v in labels.items() for word in ("--label", f"{k}={v}")]
         await self.run_docker("run", "-d", "--name", self.name(service), *given, "--network", f"{self.project}_chaos",
-                          "--network-alias", service, "chaos-console/nettools:1", "sleep", "600")  # fmt: skip
+                          "--network-alias", service, "chaos-console/nettools:2", "sleep", "600")  # fmt: skip
 
     async def make_stubborn(self, service: str) -> None:
         """Make the process ignore all signals except SIGKILL."""
@@ -404,7 +404,7 @@ class SimEnv(LabEnv):
         marks = {_PROJECT: self.project, "com.docker.compose.service": service, **labels}
         given = [word for k, v in marks.items() for word in ("--label", f"{k}={v}")]
         await self.run_docker(
-            "run", "-d", "--name", self.name(service), *given, "chaos-console/nettools:1", "sleep", "600"
+            "run", "-d", "--name", self.name(service), *given, "chaos-console/nettools:2", "sleep", "600"
         )
         await self.wait_for_status(service, "exited")
 

@@ -30,7 +30,7 @@ def insert_before(path: Path, anchor: str, code: str) -> None:
 @pytest.mark.thorough
 def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the code goes into a copy of the source, where `invented_fault.py` runs."""
-    enum_member, catalog_entry, kind_class, listed_kind, unsupported_reason = read_snippets()
+    enum_member, catalog_entry, kind_class, listed_kind, unsupported_reason, staged_fault = read_snippets()
     source = copy_source(tmp_path)
     insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', enum_member)
     insert_before(source / "model/fault_types/process.py", "Fault(", catalog_entry)
@@ -38,6 +38,7 @@ def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
     insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", unsupported_reason)
     insert_before(source / "platforms/processes/platform.py", "FaultType.DNS:", unsupported_reason)
+    insert_before(source / "sim/evaluate/staged_faults.py", "FaultType.PAUSE:", staged_fault)
     # This fails unless all these tests pass in the copy. The first injects, diagnoses and reverts the example fault,
     # `hangup`. The others check that it is registered everywhere.
     run_tests_in(
@@ -46,4 +47,5 @@ def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
         "tests/test_places.py::test_every_kind_has_its_word",
         "tests/test_places.py::test_a_platform_says_why_it_lacks_a_fault",
         "tests/test_places.py::test_every_kind_can_be_named_by_a_diagnosis[hangup]",
+        "tests/test_places.py::test_every_kind_can_be_simulated",
     )

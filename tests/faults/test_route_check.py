@@ -38,3 +38,11 @@ async def test_dropped_connection_is_named(monkeypatch: pytest.MonkeyPatch) -> N
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
         (check,) = await route_check.check_routes([describe("tikv0", Role.STORE, full)])
     assert (check.ok, "times out" in check.message) == (False, True)
+
+
+async def test_unpublished_status_port_is_named_with_a_fix() -> None:
+    server = InstanceFacts("tidb0", "tidb0", "tidb0", Role.TIDB, "lab", published={"4000/tcp": ("127.0.0.1", 4000)})
+    (check,) = await route_check.check_routes([server])
+    assert check.ok is None
+    assert "does not publish port 10080, so its status port cannot be probed" in check.message
+    assert check.remedy

@@ -111,6 +111,6 @@ def test_sql_statements_are_documented(tmp_path: Path, monkeypatch: pytest.Monke
 
     run_in_virtual_time(inspect_sessions(Mock(execute=list_running), [InspectionTopic.STATEMENTS]))
 
-    assert all(text.startswith("SELECT ") and "FOR UPDATE" not in text for text in statements)
+    assert all(text.startswith("SELECT ") and "FOR UPDATE" not in text for text in statements - {"SHOW GRANTS"})
     sources = set(re.findall(r"\b(?:FROM|JOIN) (?!\()(\S+)", " ".join(statements)))
-    assert sources == {f"information_schema.{table}" for table in list_documented("[a-z]+(?:_[a-z]+)+")}
+    assert sources == {f"information_schema.{table}" for table in list_documented("[a-z]+(?:_[a-z]+)+|processlist")}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -12,6 +13,7 @@ import pymysql
 import pytest
 
 from console.cli.main import run
+from console.model.sql.app_traffic import AppRound
 from console.model.sql.sql_evidence import InspectionTopic, SqlRates
 from console.session.simulation.sql_evaluation import run_sql_outage, score_sql_outage
 from console.session.sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
@@ -79,7 +81,7 @@ def test_inspections_of_one_incident_back_off() -> None:
     ],
 )
 def test_metrics_choose_the_queries(rates: SqlRates | None, topics: set[str]) -> None:
-    assert choose_topics(rates) == topics
+    assert choose_topics(rates, AppRound()) == topics
 
 
 @pytest.mark.thorough
@@ -92,7 +94,9 @@ def test_frozen_proxy_causes_no_queries_and_few_logins(tmp_path: Path, monkeypat
     session, _ = run_in_virtual_time(run_sql_outage("frozen proxy", seed=1, home=tmp_path))
 
     assert [each.diagnosis.fault for each in session.diagnosed] == ["endpoint-down"]
-    assert 1 <= len(logins) <= 4  # at startup, and while the client's connections appear
+    hosts = Counter(session.host.partition(":")[0] for _, session, _ in logins)
+    assert 1 <= hosts.pop(BALANCER_HOST) <= 4  # at startup, and while the client's connections appear
+    assert list(hosts.values()) == [1, 1]  # to count the apps on each server
     query.assert_not_called()
 
 

@@ -1,9 +1,17 @@
-"""Builds the records that the storage tests save."""
+"""Builds the records that the storage tests save, and reads them back."""
 
 from __future__ import annotations
 
+from typing import Any
+
 from console.model.fault import Injection, Target
+from console.storage import Database
+from console.storage.backup import EXPORTED_TABLES, export_table
 from console.storage.tickets import IncidentSnapshot
+
+
+async def export_tables(db: Database) -> dict[str, list[dict[str, Any]]]:
+    return {table: [row async for page in export_table(db, table) for row in page] for table in EXPORTED_TABLES}
 
 
 def build_injection(id_: str = "a1", lab: str = "lab/1", **more: object) -> Injection:

@@ -5,6 +5,7 @@ The commands run on an empty temporary data directory, which an autouse fixture 
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import sqlite3
@@ -16,10 +17,14 @@ import pytest
 from console.cli.main import run as command
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Target
-from console.storage import Database, StorageError
+from console.settings import get_state_dir
+from console.storage import Database, StorageError, backup
 from console.storage.audit_log import audit
-from console.storage.backup import EXPORTED_TABLES, back_up, export_tables
+from console.storage.backup import EXPORTED_TABLES, back_up
+from console.storage.database import open_database
 from console.storage.journal import Journal
+
+from .builders import export_tables
 
 
 def build_injection() -> Injection:
@@ -92,6 +97,34 @@ def test_export_command_writes_a_private_file_once(tmp_path: Path) -> None:
     assert stat.S_IMODE(os.stat(export_file).st_mode) == 0o600
     assert set(EXPORTED_TABLES) < set(json.loads(export_file.read_text()))
     assert command(["export", "--out", str(export_file)]) == ExitCode.USAGE
+
+
+def test_export_in_pages_is_one_indented_document(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    notes = ["é", "重启", "password=hunter2", "pass\x1b[0mword=hunter3", "last"]
+
+    async def add_rows() -> None:
+        async with open_database(get_state_dir()) as db:
+            await Journal(db, "lab/1").begin(build_injection())
+            for note in notes:
+                await db.execute("INSERT INTO damages VALUES (1e-7, '', ?, '')", (note,))
+
+    asyncio.run(add_rows())
+    monkeypatch.setattr(backup, "PAGE_ROWS", 2)
+    assert command(["export"]) == ExitCode.OK
+    text = capsys.readouterr().out
+    assert text == json.dumps(json.loads(text), indent=2) + "\n"
+    assert [row["said"] for row in json.loads(text)["damages"]] == [*notes[:2], *["password=[redacted]"] * 2, "last"]
+
+    assert command(["export", "--out", str(tmp_path / "all.json")]) == ExitCode.OK
+    assert "0 campaigns, 0 campaign_items, 5 damages" in capsys.readouterr().out
+
+
+def test_failed_export_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("console.cli.commands.backup.EXPORTED_TABLES", ("labs", "missing"))
+    assert command(["export", "--out", str(tmp_path / "all.json")]) == ExitCode.NOT_RUN
+    assert not (tmp_path / "all.json").exists()
 
 
 def test_export_command_prints_json_by_default(capsys: pytest.CaptureFixture[str]) -> None:

@@ -16,14 +16,13 @@ import pytest
 from console.model.fault import InjectionEvent
 from console.storage import Database
 from console.storage.audit_log import audit
-from console.storage.backup import export_tables
 from console.storage.connection import open_copy
 from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import remember_lab, set_disarmed
 from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
 
-from .builders import build_injection
+from .builders import build_injection, export_tables
 
 PAGE_SIZE = 4096
 HEADER_SIZE = 100

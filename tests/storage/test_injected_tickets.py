@@ -23,7 +23,7 @@ from tests.support.builders import build_exit_incident
 async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last_seen, is_watched, history):
     """tikv1 (T1) is killed from time 100 to 200. tikv2 (T2) exits without an injection, so its ticket stays open."""
 
-    async def list_faults(db, until):
+    async def list_faults(db, since):
         return [
             FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), began_wall=100.0, ended_wall=200.0, is_over=is_over)
         ]

@@ -18,7 +18,7 @@ from console.session.history.text_search import TextSearch
 from console.storage import Database, StorageError, tickets, watch_news
 from console.storage.advice import add_advice
 from console.storage.audit_log import audit
-from console.storage.database import DATABASE_FILE
+from console.storage.database import DATABASE_FILE, open_database
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.search import search_texts
 from console.util.structs import replace
@@ -125,8 +125,16 @@ async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, statement:
     await reopened.close()
 
 
+async def test_outdated_index_is_built_by_a_search_and_not_on_opening(db: Database, tmp_path: Path) -> None:
+    await db.execute("DROP TABLE search_audit")
+    async with open_database(tmp_path) as reopened:
+        await audit.append(reopened, "ann", "arm", {"reason": "another disk"})
+        assert not await reopened.fetch_rows("SELECT 1 FROM sqlite_schema WHERE name = 'search_audit'")
+        assert len(await find_names(reopened, "another disk")) == 1
+
+
 async def test_missing_table_is_a_one_line_error(db: Database) -> None:
-    await db.execute("DROP TABLE search_reports")
+    await db.execute("DROP TABLE reports")
     with pytest.raises(StorageError, match="report records cannot be searched"):
         await search_texts(db, "disk")
     with pytest.raises(UnavailableError, match="report records cannot be searched"):

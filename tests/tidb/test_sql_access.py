@@ -156,6 +156,20 @@ async def test_rejection_holds_for_concurrent_runs_and_other_addresses(log_in: A
     assert "first-password" not in record.name + record.read_text()
 
 
+async def test_rejection_at_the_servers_is_remembered_and_spares_the_endpoint(
+    log_in: AsyncMock, tmp_path: Path
+) -> None:
+    pd = Mock(request_any=AsyncMock(return_value=Mock(body={"header": {"cluster_id": 7}})))
+    for _ in range(3):
+        access = SqlAccess(SqlSettings(), pd, history=LoginHistory(tmp_path, pd, "servers", is_separate=True))
+        assert await access.open_session(ADDRESS) is None
+    assert log_in.await_count == 1
+
+    log_in.side_effect = None
+    log_in.return_value = Mock(ensure_closed=AsyncMock())
+    assert await run_console(tmp_path) == ""
+
+
 async def test_other_credentials_or_cluster_get_a_login(log_in: AsyncMock, tmp_path: Path, monkeypatch) -> None:
     await run_console(tmp_path)
     await run_console(tmp_path, cluster_id=8)

@@ -34,6 +34,7 @@ def test_unexpanded_address_is_ignored() -> None:
     ("image", "command", "role"),
     [
         ("pingcap/tikv:v8.5.5", (), Role.STORE),
+        ("pingcap/tikv:v8.5.5", ("/tikv-worker", "--config", "worker.toml"), Role.OTHER),
         ("pingcap/pd", (), Role.PD),
         ("localhost:5000/pingcap/go-ycsb@sha256:1", (), Role.LOAD),
         ("grafana/grafana", ("/run.sh",), Role.OTHER),

@@ -22,6 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from tests.benchmark.aging import format_aging, measure_aging
 from tests.benchmark.checker import measure_checker
 from tests.benchmark.kill_switch import measure_kill_switch
 from tests.benchmark.metrics_page import WITHIN_LIMITS, measure_metrics_page
@@ -52,6 +53,7 @@ def main() -> int:
     parser.add_argument("--project", help="only time a kill of tikv1 in this Compose project, beside docker kill")
     parser.add_argument("--checker", action="store_true", help="only measure `history check`, beside Porcupine")
     parser.add_argument("--metrics-page", action="store_true", help="only measure a 60 MB TiDB metrics page")
+    parser.add_argument("--aging", action="store_true", help="only time commands and screens on years of data")
     options = parser.parse_args()
     if options.checker:
         print(measure_checker())
@@ -66,13 +68,17 @@ def main() -> int:
             figures = measure_metrics_page(env)
             print(json.dumps(figures, indent=2))
             return 0 if figures[WITHIN_LIMITS] else 1
+        aging = measure_aging(env | {"HOME": home})
+        print(format_aging(aging))
+        if options.aging:
+            return 0
         columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
         code |= _measure_cluster_tests(env) | measure_metrics_page(env)
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     ratios = _calculate_ratios(columns)
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": columns, "code": code, "ratios": ratios}
-    Path("bench.json").write_text(json.dumps(result, indent=2) + "\n")
+    Path("bench.json").write_text(json.dumps(result | {"aging": aging}, indent=2) + "\n")
     _print_table(machine, columns, code | ratios)
     return 0 if code[WITHIN_LIMITS] else 1
 

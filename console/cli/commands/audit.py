@@ -3,18 +3,28 @@
 from __future__ import annotations
 
 import json
+import sys
+from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
+from console.cli.common import CommandError, emit_json, print_and_wait, print_table, query_database, run_async
 from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.model.exit_codes import ExitCode
+from console.storage import Database
 from console.storage.audit_log import audit as log
 from console.storage.audit_log.audit import AuditRow, read_rows
-from console.storage.audit_log.audit_rows import find_related, format_brief, format_details, parse_data
+from console.storage.audit_log.audit_rows import (
+    find_row,
+    format_brief,
+    format_details,
+    list_action_rows,
+    list_related,
+    parse_data,
+)
 from console.util.formatting import format_utc_second
 from console.util.own_process import describe_operator
 
@@ -33,7 +43,7 @@ def audit() -> None:
 @_json
 def verify_log(as_json: bool) -> int:
     """Verify audit log integrity. Exit 0 if intact, 1 if a row was modified, forged, moved or removed."""
-    check = run_async(query_database(log.verify))
+    check = run_async(query_database(log.verify, "verifying the audit log"))
     if as_json:
         emit_json({"rows": check.rows, "intact": check.fault is None, "fault": check.fault, "unsealed": check.unsealed})
     else:
@@ -57,8 +67,8 @@ def list_rows(last: int, action: str | None, as_json: bool) -> int:
     if action is None:
         rows = run_async(_read_rows(last))
     else:
-        rows = [row for row in run_async(_read_rows()) if row.action == action]
-    return _print_rows(rows[-last:], as_json)
+        rows = run_async(query_database(lambda db: list_action_rows(db, action, last)))
+    return _print_rows(rows, as_json)
 
 
 @audit.command("show")
@@ -69,9 +79,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     """Show a ROW and all rows for the same intent or injection. Without ROW, list the newest rows."""
     if row is None:
         return _print_rows(run_async(_read_rows(last)), as_json)
-    rows = run_async(_read_rows())
-    selected = _find_row(rows, row)
-    related_rows = find_related(selected, rows)
+    selected, related_rows = run_async(query_database(lambda db: _read_request(db, row)))
     if as_json:
         emit_json({**_to_data(selected), "with_it": [_to_data(r) for r in related_rows]})
         return ExitCode.OK
@@ -83,11 +91,12 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     return ExitCode.OK
 
 
-def _find_row(rows: Sequence[AuditRow], seq: int) -> AuditRow:
-    for row in rows:
-        if row.seq == seq:
-            return row
-    raise CommandError(f"row {seq} not found (the log has {len(rows)})", ExitCode.USAGE)
+async def _read_request(db: Database, seq: int) -> tuple[AuditRow, list[AuditRow]]:
+    row = await find_row(db, seq)
+    if row is None:
+        count = sum([len(rows) async for rows in log.iterate_pages(db)])
+        raise CommandError(f"row {seq} not found (the log has {count})", ExitCode.USAGE)
+    return row, await list_related(db, row)
 
 
 @audit.command("search")
@@ -97,19 +106,28 @@ def _find_row(rows: Sequence[AuditRow], seq: int) -> AuditRow:
 def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
     """List the newest rows that contain all WORDS, such as a name, ID, correlation ID or action."""
     lowercase_words = [word.lower() for word in words]
-    matching_rows = []
-    for row in run_async(_read_rows()):
-        text = f"{row.actor} {row.action} {row.data}".lower()
-        if all(word in text for word in lowercase_words):
-            matching_rows.append(row)
-    return _print_rows(matching_rows[-last:], as_json)
+
+    async def find_rows(db: Database) -> list[AuditRow]:
+        matching_rows = deque[AuditRow](maxlen=last)
+        async for rows in log.iterate_pages(db):
+            for row in rows:
+                text = f"{row.actor} {row.action} {row.data}".lower()
+                if all(word in text for word in lowercase_words):
+                    matching_rows.append(row)
+        return list(matching_rows)
+
+    return _print_rows(run_async(query_database(find_rows)), as_json)
 
 
 @audit.command("export")
 def export_log() -> int:
     """Export the log with all hashes as JSON lines, for off-host storage."""
-    for row in run_async(_read_rows()):
-        click.echo(json.dumps(to_builtins(row), ensure_ascii=True))
+
+    async def print_rows(db: Database) -> None:
+        async for rows in log.iterate_pages(db):
+            await print_and_wait("".join(f"{json.dumps(to_builtins(row))}\n" for row in rows))
+
+    run_async(query_database(print_rows, "" if sys.stdout.isatty() else "exporting"))
     return ExitCode.OK
 
 
@@ -138,5 +156,5 @@ def _to_data(row: AuditRow) -> dict[str, Any]:
     return {**to_builtins(row), "data": parse_data(row)}
 
 
-async def _read_rows(newest: int | None = None) -> list[AuditRow]:
+async def _read_rows(newest: int) -> list[AuditRow]:
     return await query_database(lambda db: read_rows(db, newest))

@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import click
+import msgspec
 
-from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.cli.common import CommandError, print_and_wait, query_database, run_async
 from console.cli.options.option_types import UserPath
+from console.cli.output.progress import show_progress
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.storage import Database
+from console.storage.backup import EXPORTED_TABLES, count_exported_rows, create_private_file, export_table
 from console.storage.backup import back_up as copy
-from console.storage.backup import create_private_file, export_tables
 from console.util.data_folder import make_private_folder
+from console.util.safe_output import clean_structure
 
 
 @click.command()
@@ -36,7 +42,7 @@ def backup(file: Path | None) -> int:
         get_state_dir() / "backups" / time.strftime("console-%Y%m%dT%H%M%S.db", time.gmtime())
     )
     _require_new_file(target)
-    size = run_async(query_database(lambda db: copy(db, target)))
+    size = run_async(query_database(lambda db: copy(db, target), "backing up the database"))
     click.echo(f"{target}: {size} bytes, integrity check ok")
     return ExitCode.OK
 
@@ -55,22 +61,52 @@ def _choose_free_name(name: Path) -> Path:
 @click.option("--out", type=UserPath(path_type=Path), help="Write to this new file instead of stdout.")
 def export(out: Path | None) -> int:
     """Export the database as JSON. Includes injections, steps, audit log, runs and campaigns; secrets are redacted."""
-    if out is not None:
-        _require_new_file(out)
-
-    async def read_tables(db: Database) -> dict[str, Any]:
-        exported = {"exported_wall": round(time.time(), 3), "database": str(db.path), **await export_tables(db)}
-        if out is not None:
-            create_private_file(out)
-        return exported
-
-    data = run_async(query_database(read_tables))
     if out is None:
-        emit_json(data)
+        run_async(query_database(_print_export, ""))
         return ExitCode.OK
-    out.write_text(json.dumps(data, indent=2) + "\n", encoding="utf-8")
-    click.echo(f"{out}: " + ", ".join(f"{len(rows)} {name}" for name, rows in data.items() if isinstance(rows, list)))
+    _require_new_file(out)
+    counts = run_async(query_database(lambda db: _save_export(db, out), ""))
+    click.echo(f"{out}: " + ", ".join(f"{counts[table]} {table}" for table in EXPORTED_TABLES))
     return ExitCode.OK
+
+
+async def _print_export(db: Database) -> None:
+    async for text in _format_export(db, Counter(), is_printed=True):
+        await print_and_wait(text)
+
+
+async def _save_export(db: Database, out: Path) -> Counter[str]:
+    """Write the export to a new file, which is removed on failure, and return the number of rows per table."""
+    counts = Counter[str]()
+    create_private_file(out)
+    with ExitStack() as on_failure:
+        on_failure.callback(out.unlink, missing_ok=True)
+        try:
+            with out.open("w", encoding="utf-8") as file:
+                async for text in _format_export(db, counts, is_printed=False):
+                    file.write(text)
+        except OSError as error:
+            raise CommandError(f"{out}: {error.strerror}", ExitCode.NOT_RUN) from error
+        on_failure.pop_all()
+    return counts
+
+
+async def _format_export(db: Database, counts: Counter[str], *, is_printed: bool) -> AsyncIterator[str]:
+    """Yield one indented JSON object in pieces, and add the number of rows per table to `counts`."""
+    header = {"exported_wall": round(time.time(), 3), "database": str(db.path)}
+    yield json.dumps(clean_structure(header) if is_printed else header, indent=2).removesuffix("\n}")
+    is_on_screen = is_printed and sys.stdout.isatty()
+    with show_progress("" if is_on_screen else "exporting", await count_exported_rows(db)) as report_progress:
+        for table in EXPORTED_TABLES:
+            yield f',\n  "{table}": ['
+            async for rows in export_table(db, table, is_printed=is_printed):
+                # `json` is slow at indenting. The outer list gives the rows their depth in the document.
+                text = msgspec.json.format(json.dumps([rows], check_circular=False), indent=2)
+                yield ("," if counts[table] else "") + text.removeprefix("[\n  [").removesuffix("\n  ]\n]")
+                counts[table] += len(rows)
+                report_progress(counts.total())
+            yield "\n  ]" if counts[table] else "]"
+    yield "\n}\n"
 
 
 def _require_new_file(target: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +20,7 @@ from console.cli.common import (
 )
 from console.cli.observation import check_answered, wait_for_sql_verdict, wait_until_evaluated, wait_until_observed
 from console.cli.options.option_groups import ClusterArgs
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
 from console.model.health.cluster_level import Level, list_open, list_reasons
 from console.model.health.health_problems import list_notes
@@ -28,7 +28,7 @@ from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, Diagnosis
 from console.model.view import View
 from console.settings import get_state_dir
 from console.storage import StorageError
-from console.storage.fault_times import find_fault, list_fault_times
+from console.storage.fault_times import FaultIndex, list_fault_times
 
 if TYPE_CHECKING:
     from console.monitor.diagnose.pipeline import DiagnosedIncident
@@ -62,7 +62,7 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
         else:
             click.echo(f"no incident in {seconds:g}s")
         return ExitCode.OK
-    rules, run = result
+    rules, run, impact = result
     failure = ""
     if not run.diagnosis:
         failure = f"{run.author} failed: {run.error or 'no response'}; using the rule-based diagnosis"
@@ -76,6 +76,7 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
                 **_to_data(run.diagnosis or rules),
                 "rules": _to_data(rules),
                 "model_error": run.error or None,
+                "apps": {name: app.to_data() for name, app in impact.apps.items()},
             }
         )
     elif run.diagnosis is not None:
@@ -95,8 +96,8 @@ def _print_last_request() -> int:
 
 async def _diagnose_incident(
     options: Options, name: str, seconds: float, *, as_json: bool
-) -> tuple[Diagnosis, DiagnosisRun] | None:
-    """Wait for an incident, and return its rule-based diagnosis and the finished `DiagnosisRun`, or None.
+) -> tuple[Diagnosis, DiagnosisRun, ImpactSummary] | None:
+    """Wait for an incident, and return its rule-based diagnosis, the finished `DiagnosisRun` and its impact, or None.
 
     If a model is used, the rule-based diagnosis is printed while waiting for it.
     """
@@ -111,13 +112,14 @@ async def _diagnose_incident(
         if (run := session.diagnoser.run) is None:
             return None
         rules = session.view().verdicts[run.incident]
+        impact = next(each.impact for each in session.diagnosed if each.incident.id == run.incident)
         if run.author != RULES_AUTHOR and not as_json:
             _print_diagnosis(RULES_AUTHOR, rules)
             click.echo(f"\n{run.author} is analyzing the evidence (ctrl+c cancels)", err=True)
         await session.wait_until(
             lambda: not session.diagnoser.streaming, session.policy.max_answer_s + EVIDENCE_TIMEOUT_S
         )
-        return rules, session.diagnoser.run or run
+        return rules, session.diagnoser.run or run, impact
 
 
 def _find_incident_id(session: Session, name: str) -> str:
@@ -220,13 +222,13 @@ async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool |
     incident = diagnosed.incident
     if actor is None:
         return None
+    began_wall = clock.wall() - (session.now() - incident.began) / clock.speed
     try:
-        faults = await list_fault_times(actor.db, math.inf)
+        faults = await list_fault_times(actor.db, began_wall)
     except StorageError:
         return None
-    began_wall = clock.wall() - (session.now() - incident.began) / clock.speed
     components = f"{incident.component},{diagnosed.diagnosis.component}"
-    return find_fault(faults, actor.lab.id, components, began_wall) is not None
+    return FaultIndex(faults).find(actor.lab.id, components, began_wall) is not None
 
 
 async def _list_incidents(options: Options, seconds: float) -> tuple[list[dict[str, Any]], View]:

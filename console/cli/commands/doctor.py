@@ -11,11 +11,14 @@ import click
 
 from console.cli.common import address_option, build_platform_address, emit_json, platform_options, run_async
 from console.cli.console_screen import find_mistake
+from console.cli.output.progress import show_progress
 from console.faults.platform import DoctorCheck, find_platform
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
 from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
+from console.session.history.data_usage import check_data_usage
+from console.session.history.retention import RECORD_FOLDER
 from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.database import open_database
@@ -51,7 +54,9 @@ def doctor(
     if not address and (scratch := find_running_record()) is not None:
         address = scratch.address
     platform = run_async(_check_platform(address or ""))
-    checks = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
+    with show_progress("checking the data directory"):
+        storage = run_async(_check_storage())
+    checks = [*_check_machine(), *platform, *storage, _check_model()]
     if as_json:
         emit_json([_to_data(check) for check in checks])
     else:
@@ -104,8 +109,11 @@ async def _check_platform(address: str) -> list[DoctorCheck]:
 
 async def _check_storage() -> list[DoctorCheck]:
     lines = []
+    record_settings = Settings().record
     try:
-        wrong = find_mistake(load_settings().screen)
+        settings = load_settings()
+        record_settings = settings.record
+        wrong = find_mistake(settings.screen)
         path = get_config_path()
         origin = f"loaded {path}" if path.exists() else f"{path} not found; using defaults"
         lines.append(DoctorCheck("settings", not wrong, wrong or origin))
@@ -121,6 +129,7 @@ async def _check_storage() -> list[DoctorCheck]:
     try:
         async with open_database(get_state_dir()) as db:
             lines += await _check_journal(db)
+            lines.append(await check_data_usage(db, get_state_dir() / RECORD_FOLDER, record_settings))
     except StorageError as error:
         lines.append(DoctorCheck("journal", ok=False, message=str(error), remedy="required for fault injection"))
     return lines

@@ -11,7 +11,6 @@ import click
 from msgspec import to_builtins
 
 from console.cli.common import CommandError, Number, emit_json, load_config_file, run_async
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import WholeNumber
 from console.model.exit_codes import ExitCode
@@ -64,9 +63,6 @@ _STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds d
 )
 @click.option(
     "--records",
-    "--record",
-    "records",
-    cls=RenamedOption,
     multiple=True,
     type=UserPath(path_type=Path, exists=True),
     help="Evaluate recordings instead: a file, or a directory with expected.toml.",

@@ -10,6 +10,7 @@ import click
 from console.cli.common import CommandError, emit_json, print_table
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.progress import show_progress
 from console.model.consistency import Model, Operation, format_operation_counts
 from console.model.exit_codes import ExitCode
 from console.util.input.caps import HISTORY_EVENT
@@ -73,8 +74,9 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
             if (history_file := find_history_file(file)) != file:
                 click.echo(f"checking {clean_line(history_file, 600)}", err=True)
                 file = history_file
-            history_source = History(file, Model(model))
-            analysis = history_source.evaluate(initial, may_overdraw=may_overdraw)
+            with show_progress("checking the history"):
+                history_source = History(file, Model(model))
+                analysis = history_source.evaluate(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:
             raise CommandError(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
     if as_json:

@@ -24,7 +24,6 @@ from console.cli.common import (
     start_session,
 )
 from console.cli.observation import Observer, build_unobserved_failure, wait_until_observed
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.inject_arguments import (
     InjectArguments,
     find_fault,
@@ -89,7 +88,6 @@ _Outcome = tuple[Injection, ...] | Refusal | Preview  # A dry run always yields 
     "--for",
     "--duration",
     "duration",
-    cls=RenamedOption,
     type=Seconds(),
     help="Fault duration, 1s to 600s.",
 )

@@ -13,18 +13,17 @@ import click
 from msgspec import to_builtins
 
 from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
 from console.cli.output.result_output import find_route, send_report
 from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
 from console.reports.markup import format_plain_text
-from console.reports.period_figures import DEMO_TYPE, format_kpi_table, load_period_figures
+from console.reports.period_figures import DEMO_TYPE, PeriodFigures, format_kpi_table, load_period_figures
 from console.reports.period_report import ReportPeriod, build_period_report, draw_outage_chart
-from console.reports.weekly_email import load_week_context
-
-from .experiments.experiment_runs import list_stored_runs
+from console.reports.weekly_email import LOOKBACK_S, WeekContext, load_week_context
+from console.storage import Database
+from console.storage.runs import StoredRun, list_run_summaries
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
@@ -55,7 +54,6 @@ _simulated_option = click.option(
     "--sim",
     "--simulated",
     "simulated",
-    cls=RenamedOption,
     is_flag=True,
     help="Report on simulated clusters instead of live ones.",
 )
@@ -116,10 +114,13 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     if last_day < first_day:
         raise CommandError(f"--to {until} is before --from {since}", ExitCode.USAGE)
     end_of_last_day = last_day + DAY_S
-    runs = run_async(list_stored_runs(first_day, end_of_last_day))
     known_until = min(time.time(), end_of_last_day)
-    live_figures = run_async(query_database(lambda db: load_period_figures(db, first_day, known_until, "LIVE")))
 
+    async def load_period(db: Database) -> tuple[list[StoredRun], PeriodFigures]:
+        all_runs = await list_run_summaries(db, first_day, end_of_last_day, fact="advice")
+        return all_runs, await load_period_figures(db, first_day, known_until, "LIVE")
+
+    runs, live_figures = run_async(query_database(load_period))
     counted_runs = [run for run in runs if run.type != DEMO_TYPE]
     demo_count = len(runs) - len(counted_runs)
     period = ReportPeriod(first_day, last_day, known_until=known_until, watched_s=live_figures.watched_s)
@@ -140,7 +141,6 @@ def _parse_day(text: str, option: str) -> float:
     "--out",
     "--output",
     "output",
-    cls=RenamedOption,
     metavar="FILE",
     type=UserPath(),
     help="Write the report as an email file (.eml); - for stdout.",
@@ -156,8 +156,12 @@ def write_weekly_email(output: str | None, route: str | None, simulated: bool, w
         find_route(route)  # Fail before reading any data.
     since, until = _find_week_bounds(time.time(), whole_days=whole_days)
     mode = "SIMULATED" if simulated else "LIVE"
-    week = run_async(query_database(lambda db: load_period_figures(db, since, until, mode)))
-    context = run_async(query_database(lambda db: load_week_context(db, week, mode)))
+
+    async def load_week(db: Database) -> tuple[PeriodFigures, WeekContext]:
+        figures = await load_period_figures(db, since, until, mode, lookback_s=LOOKBACK_S)
+        return figures, await load_week_context(db, figures, mode)
+
+    week, context = run_async(query_database(load_week))
     previous_outages = week.list_outages_between(since - 7 * DAY_S, since)
 
     # Without `--out` or `--route`, a terminal gets plain text and a pipe gets the email.

@@ -16,13 +16,12 @@ from console.cli.common import (
     print_table,
     run_async,
     run_session,
-    show_progress,
 )
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.observation import wait_until_observed
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.output.progress import show_progress
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.session.theme_names import THEME_NAMES
@@ -114,7 +113,8 @@ def _read_record(file: Path) -> FlightRecord:
     from console.monitor.observe.record import RecordError, read_record
 
     try:
-        return read_record(file)
+        with show_progress("reading the recording"):
+            return read_record(file)
     except RecordError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
@@ -140,7 +140,6 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
     "--for",
     "--seconds",
     "seconds",
-    cls=RenamedOption,
     type=Seconds(1, 86_400),
     help="Record headlessly for this duration.",
 )

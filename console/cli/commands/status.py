@@ -45,12 +45,16 @@ from console.model.health.health_problems import list_notes
 from console.model.incidents.incident import Incident
 from console.model.observation import Reach
 from console.model.session.listed_rows import ServiceState
+from console.model.sql.app_traffic import MAX_ROUND_AGE_S
+from console.model.sql.error_codes import describe_error_codes, sum_error_codes
 from console.model.view import View
+from console.monitor.impact.app_state import AppState, evaluate_app, measure_downtime
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
 from console.storage.audit_log.audit import AuditTrail
 from console.storage.database import open_database
+from console.util.formatting import format_duration
 from console.util.own_process import describe_operator
 from console.util.structs import replace
 
@@ -173,6 +177,8 @@ def to_data(view: View) -> dict[str, Any]:
     }
     if servers := _describe_plain_servers(view):
         data["servers"] = servers
+    if app_names := sorted({*cluster.apps.loads, *cluster.apps.latest.unmeasured}):
+        data["apps"] = {name: _describe_app(view, name) for name in app_names}
 
     intervals = cluster.workload.intervals
     latest_ops = intervals[-1].ops if intervals else None
@@ -242,6 +248,20 @@ def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
                 **_describe_health(health),
             }
     return servers
+
+
+def _describe_app(view: View, name: str) -> dict[str, Any]:
+    cluster = view.cluster
+    state = evaluate_app(cluster, name)
+    data: dict[str, Any] = {"state": state.value, "down_s": None, "qps": None, "errors_by_code": None}
+    if state is AppState.NOT_MEASURED:
+        return data
+    recent = [each for each in cluster.apps.loads[name].intervals if each.t >= cluster.t - MAX_ROUND_AGE_S]
+    return data | {
+        "down_s": round(measure_downtime(cluster, view.impact, name), 1) if state is AppState.DOWN else None,
+        "qps": round(sum(each.count for each in recent) / sum(each.seconds for each in recent), 1),
+        "errors_by_code": dict(sum_error_codes(each.error_codes for each in recent)),
+    }
 
 
 def _describe_member(view: View, name: str) -> dict[str, Any]:
@@ -315,6 +335,18 @@ def _print_component_tables(view: View, data: Mapping[str, Any]) -> None:
         click.echo()
         rows = [_build_server_row(name, server) for name, server in data["servers"].items()]
         _print_components(rows, ("server", "host", "role", noun, "probe", "health"), shows_hosts)
+
+    if "apps" in data:
+        click.echo()
+        print_table(
+            [_build_app_row(name, app) for name, app in data["apps"].items()], ("app", "state", "qps", "errors")
+        )
+
+
+def _build_app_row(name: str, app: dict[str, Any]) -> tuple[object, ...]:
+    state = app["state"] if app["down_s"] is None else f"down for {format_duration(app['down_s'])}"
+    errors = describe_error_codes(tuple((app["errors_by_code"] or {}).items()))
+    return name, state, _format_optional(app["qps"]), errors or "-"
 
 
 def _build_member_row(name: str, member: dict[str, Any]) -> tuple[object, ...]:

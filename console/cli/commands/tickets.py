@@ -10,7 +10,6 @@ import click
 from msgspec import to_builtins
 
 from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
 from console.extras import load_extra
@@ -102,7 +101,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         emit_json({**_to_data([stored])[0], "history": [to_builtins(entry) for entry in entries]})
         return ExitCode.OK
     state = "ongoing" if stored.over_wall is None else f"ended {format_utc_second(stored.over_wall)}"
-    click.echo(f"{stored.id}  {stored.component}: {stored.symptom}  {stored.severity}, {stored.state.label}, {state}")
+    click.echo(f"{stored.id}  {stored.subject}: {stored.symptom}  {stored.severity}, {stored.state.label}, {state}")
     facts = (
         ("cluster", f"{stored.project} ({stored.mode})"),
         ("seen", f"{pluralize(stored.count, 'time')}, first {format_utc_second(stored.first_wall)}"),
@@ -112,7 +111,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         ("action", stored.action),
         ("injected", _describe_injection(stored)),
         ("run", stored.run),
-        ("record", stored.record),
+        ("record", stored.describe_record()),
     )
     for name, text in facts:
         if text:
@@ -170,7 +169,6 @@ def add_note(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
     "--out",
     "--output",
     "output",
-    cls=RenamedOption,
     metavar="FILE",
     type=UserPath(),
     help="Output file (default: in the data directory); - for stdout.",

@@ -1,8 +1,7 @@
-"""Accepts common command-line mistakes, such as old option names and options placed before the command."""
+"""Accepts common command-line mistakes, such as options placed before the command."""
 
 from __future__ import annotations
 
-import copy
 import shlex
 from collections.abc import Callable, Collection, Sequence
 from itertools import pairwise, takewhile
@@ -10,15 +9,6 @@ from itertools import pairwise, takewhile
 import click
 
 _OWN_OPTIONS = ("-h", "--help", "--version", "--debug", "--all")  # Global options that may precede a command.
-
-
-class RenamedOption(click.Option):
-    """An option that shows only its first name in the help. Its other names are legacy aliases that still work."""
-
-    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
-        visible_argument = copy.copy(self)
-        visible_argument.opts = self.opts[:1]
-        return click.Option.get_help_record(visible_argument, ctx)
 
 
 def correct_order(

@@ -12,7 +12,7 @@ import click
 # Stricter than difflib's default of 0.6, which suggests `drill` for `kill`.
 MIN_SIMILARITY = 0.75
 # Groups whose subcommands are often typed without the group name, such as `tune`.
-SEARCHED_GROUPS = ("experiment", "cluster", "app", "tickets", "history")
+SEARCHED_GROUPS = ("experiment", "cluster", "app", "tickets", "history", "dev")
 COMMAND_BY_SYNONYM = {
     "start": "up",
     "stop": "down",

@@ -97,7 +97,7 @@ async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> 
 async def _wait_until_settled(pilot: Pilot[int]) -> None:
     """Wait until the UI has settled. A view may open a screen or move panes, which triggers further redraws."""
     for _ in range(MAX_PAUSES):
-        await pilot.pause()
+        await pilot.pause(0)
         if cast(ConsoleApp, pilot.app).is_settled:
             return
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from console.demo.script import Script
 from console.model.results.checklist import Checklist
 from console.monitor.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
+from console.util.own_process import pause_garbage_collection
 
 from . import output_file
 from .camera import END_SEQUENCE, TimedView, draw_frames
@@ -23,6 +24,7 @@ from .virtual_session import FRAME_PERIOD_S, FinishedDemo
 MIN_SIZE = (40, 10)
 MAX_SIZE = (400, 120)
 LAST_FRAME_S = 3.0  # How long the last frame is shown.
+EVALUATION_SHARE = 0.3  # The part of a replay's progress bar that precedes the first frame.
 ProgressListener = Callable[[float], None]  # Called with the completed fraction, from 0 to 1.
 
 
@@ -92,10 +94,10 @@ def record_replay(
     async def write() -> None:
         session = ReplaySession(record, blind=blind, reveal=reveal)
         session.set_speed(speed)
-        await session.evaluate()
+        with pause_garbage_collection():  # The collector would repeatedly traverse the frames.
+            await session.evaluate(lambda t: progress(EVALUATION_SHARE * t / max(0.001, record.duration)))
         if result is None:
-            times = (step * FRAME_PERIOD_S for step in range(int(record.duration / speed / FRAME_PERIOD_S) + 1))
-            frames = [(t, session.read_view(t * speed)) for t in times]
+            frames = list(_iterate_frames(session, record.duration, speed))
             playback = frames[-1][1].playback
             marks = [TapeEvent(t / speed, "m", label) for t, label in (playback.marks if playback else ())]
         else:
@@ -103,9 +105,25 @@ def record_replay(
             frames = list(zip(accumulate(durations, initial=0.0), (*views, views[-1]), strict=True))
             marks = _mark_chapters(frames)
         title = f"Chaos Console: {record.path.name if result is None else result.heading}"
-        await _write_frames(path, frames, form, title=title, marks=marks, progress=progress)
+        await _write_frames(path, frames, form, title=title, marks=marks, progress=report_drawing)
+
+    def report_drawing(share: float) -> None:
+        progress(EVALUATION_SHARE + (1 - EVALUATION_SHARE) * share)
 
     asyncio.run(write())
+
+
+def _iterate_frames(session: ReplaySession, duration_s: float, speed: float) -> Iterator[TimedView]:
+    """Yield a frame for each event and each second. Like the live dashboard, it draws metrics once a second."""
+    last_step = int(duration_s / speed / FRAME_PERIOD_S)
+    shown = None
+    for step in range(last_step + 1):
+        t = step * FRAME_PERIOD_S
+        view = session.read_view(t * speed)
+        events = (view.level, view.timeline, [each.state for each in view.injections], len(view.incidents))
+        if t.is_integer() or step == last_step or events != shown:
+            shown = events
+            yield t, view
 
 
 async def _write_frames(

@@ -69,6 +69,7 @@ def _build_facts(run: Run) -> RunFacts:
         "slow_tail_s": run.slow_tail_s,
         "tso_stall_s": run.tso_stall_s,
         "periods": [period.to_data(start) for period in run.periods],
+        "apps": {name: app.to_data(start) for name, app in run.apps.items()},
         "criteria": [
             {"criterion": v.criterion, "actual": v.actual, "passed": v.passed, "meaning": v.meaning}
             for v in run.verdicts

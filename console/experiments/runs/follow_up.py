@@ -19,7 +19,7 @@ from console.model.incidents.ticket import WHOLE_CLUSTER, TicketAct
 from console.storage import Database, StorageError, tickets
 from console.storage.audit_log import audit
 from console.util.data_folder import make_private_folder
-from console.util.safe_output import clean_line
+from console.util.safe_output import clean_line, escape_markdown
 from console.util.secrets import redact_known_secrets
 
 LOG = logging.getLogger(__name__)
@@ -75,8 +75,13 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
 
 
 def _write_file(path: Path, contact: str, run: Run) -> None:
-    lines = [f"# Escalation: rollback {run.rollback.value}", "", f"Run `{run.id}`. On call: {contact}.", ""]
-    lines += [f"- {clean_line(r, 400)}" for r in run.reverts]
+    lines = [
+        f"# Escalation: rollback {run.rollback.value}",
+        "",
+        f"Run `{run.id}`. On call: {escape_markdown(contact)}.",
+        "",
+    ]
+    lines += [f"- {escape_markdown(r, 400)}" for r in run.reverts]
     path.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
 

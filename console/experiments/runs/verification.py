@@ -20,6 +20,7 @@ from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import Database, started_runs
 from console.storage.audit_log import audit
+from console.storage.audit_log.audit_rows import list_action_rows
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
@@ -51,9 +52,9 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
 
 
 async def _check_audit_log(db: Database, run: StoredRun) -> CheckResult:
-    rows = await audit.read_rows(db)
+    rows = await list_action_rows(db, "run", text=run.id)
     damage = (await audit.verify(db)).fault
-    run_entries = [json.loads(row.data) for row in rows if row.action == "run"]
+    run_entries = [json.loads(row.data) for row in rows]
     own_entries = [entry for entry in run_entries if entry.get("id") == run.id]
     agrees = bool(own_entries) and own_entries[-1].get("status") == run.status
     if damage:

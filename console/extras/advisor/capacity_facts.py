@@ -150,7 +150,7 @@ async def _find_peak(request: AdviceRequest) -> _Peak | None:
     if request.sources.db is None:
         return None
     try:
-        stored_runs = await runs.list_runs(request.sources.db)
+        stored_runs = await runs.list_run_summaries(request.sources.db, fact="loads")
     except StorageError:
         return None
 

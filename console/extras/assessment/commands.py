@@ -17,9 +17,9 @@ from console.cli.common import (
     print_table,
     query_database,
     run_async,
-    show_progress,
 )
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.progress import show_progress
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.session.listed_rows import TrialOutcome

@@ -185,7 +185,7 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
     `drill run all` scripts a correct and an incorrect attempt at every drill, and fails if an incorrect one passes.
     """
     all_names = list(load_drills())
-    if name is not None and name.isdecimal() and 0 < int(name) <= len(all_names):
+    if name is not None and name in map(str, range(1, len(all_names) + 1)):
         name = all_names[int(name) - 1]
 
     if name == "all" or scripted:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from console.storage import Database
 from console.storage.audit_log import audit
+from console.storage.audit_log.audit_rows import list_action_rows
 from console.util.safe_output import clean_line
 
 SUMS_FILE = "SHA256SUMS"
@@ -96,9 +97,8 @@ def _check_file(path: Path, expected_digest: str) -> str | None:
 
 async def _find_seal(db: Database, session: str, path: str) -> dict[str, object] | None:
     """Return the latest audit log entry with the checksums of a session at the given path, or None."""
-    for row in reversed(await audit.read_rows(db)):
-        if row.action == AUDIT_ACTION:
-            data = json.loads(row.data)
-            if (data.get("session"), data.get("path")) == (session, path):
-                return dict(data)
+    for row in reversed(await list_action_rows(db, AUDIT_ACTION)):
+        data = json.loads(row.data)
+        if (data.get("session"), data.get("path")) == (session, path):
+            return dict(data)
     return None

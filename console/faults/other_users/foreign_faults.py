@@ -27,7 +27,6 @@ from console.util.safe_output import clean_line
 
 from .marker_evidence import (
     CLUSTER_SETTINGS,
-    LIMIT_KINDS,
     find_target,
     has_timer_ended,
     is_up,
@@ -101,7 +100,7 @@ async def read_claims(lab: Lab, journal: Journal, fault: Fault, *, is_read_only:
         markers, _ = await read_markers(lab)
     except PlatformError as error:
         # The revert of a stacked limit would make the other user's limit permanent.
-        if fault.kind in LIMIT_KINDS and not lacks_marker_api(error):
+        if fault.sets_limit and not lacks_marker_api(error):
             raise PlatformError(describe_unchecked(lab.project, error), error.status) from error
         LOG.warning("failed to read fault markers: %s", error)
         return []

@@ -20,9 +20,6 @@ from .markers import Marker
 SELF_END_S = 120.0  # covers the delay of a fault's own timer after its expiry
 TRACES_TIMEOUT_S = 10.0
 CLUSTER_SETTINGS = frozenset((DOWN_TIME, LOG_LIMIT))
-# An instance's state or limits show whether these faults are active.
-_STATE_KINDS = (FaultType.KILL, FaultType.STOP, FaultType.PAUSE, FaultType.QUORUM_LOSS, FaultType.CLIENT_PAUSED)
-LIMIT_KINDS = (FaultType.CPU, FaultType.MEMORY)
 
 
 def may_be_starting(lab: Lab, marker: Marker) -> bool:
@@ -50,9 +47,9 @@ async def may_be_active(lab: Lab, marker: Marker) -> bool:
         return not _is_past_timer(lab, marker)
     if kind.ends_by_itself or target.id != marker.instance:
         return True
-    if marker.kind in LIMIT_KINDS:
+    if kind.spec.sets_limit:
         return select_limits(target) != marker.limits
-    return marker.kind not in _STATE_KINDS
+    return not kind.spec.is_shown_by_state
 
 
 async def has_timer_ended(lab: Lab, marker: Marker) -> bool:

@@ -24,15 +24,6 @@ MIN_LOOPS_A_CORE = 2  # workers per core of the CPU limit; this uses up the quot
 # Measured on TiKV 8.5.7: 400ms appends on a store that led half of the regions did not change client latency.
 HIDDEN_DISK = "One slow disk may have no client impact, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
-_SLOWING_FAULTS = (
-    FaultType.CPU,
-    FaultType.CPU_STRESS,
-    FaultType.DISK_SLOW,
-    FaultType.BANDWIDTH,
-    FaultType.LATENCY,
-    FaultType.LOSS,
-    FaultType.ISOLATE_CLIENTS,
-)
 _DEFAULT_CPU_PERIOD_US = 100_000
 
 
@@ -95,7 +86,7 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     effect = rule(fault, params, use) if rule is not None else Effect()
     if fault.kind == FaultType.DISK_SLOW and effect.text and use.capacity_bytes:
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
-    if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
+    if use.leads_nothing and fault.needs_leaders:
         idle = f"{use.name} has no region leaders, so expect little client impact"
         return Effect("; ".join(filter(None, (idle, effect.text))), has_impact=False, offer=effect.offer)
     return effect

@@ -93,6 +93,7 @@ async def build_lab(
     """
     host = get_host(record)
     record = write_record(replace(record, generation=record.generation + 1, is_ready=False))
+    emit("starting PD and the stores")
     await host.destroy_servers(record)
     record = write_record(replace(record, instances=await host.start_servers(record)))
     pd = PdClient(use_fixed_members(record.pd_urls))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.cluster import TrafficSample
+from console.model.cluster import EMPTY_MAPPING, TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 
 
@@ -46,6 +48,7 @@ class ClientImpact(Struct, frozen=True):
     has_tidb: bool = False
     load_changes: tuple[float, ...] = ()  # when the data check added load of its own
     history: TrafficHistory = TrafficHistory()
+    apps: Mapping[str, ClientImpact] = EMPTY_MAPPING  # the same record for each SQL app, if there is a login
 
     @property
     def shown(self) -> Measurement | None:

@@ -20,6 +20,7 @@ class ImpactSummary(Struct, frozen=True):
     baseline_ops: float | None = None
     has_tidb: bool = False
     unmeasured_s: float = 0.0  # the time during the fault for which the source has lost its samples
+    apps: dict[str, ImpactSummary] = {}  # by SQL app, if there is a login; an idle app was not measured
 
     def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
         return [period for period in self.periods if period.type is impact_type]
@@ -28,9 +29,14 @@ class ImpactSummary(Struct, frozen=True):
         return max(self.select(impact_type), key=lambda period: period.seconds, default=None)
 
     @property
+    def all_periods(self) -> list[ImpactPeriod]:
+        """Its own periods and those of each SQL app, which can be too small to show in the totals."""
+        return [period for each in (self, *self.apps.values()) for period in each.periods]
+
+    @property
     def is_ongoing(self) -> bool:
         """Whether clients have not recovered yet, or are affected by later impact."""
-        if any(period.is_ongoing for period in self.periods):
+        if any(period.is_ongoing for period in self.all_periods):
             return True
         return bool(self.periods) and self.recovered is None and not self.is_end_unknown
 
@@ -82,6 +88,13 @@ class ImpactSummary(Struct, frozen=True):
         if self.source in (None, Source.PROBES, Source.APPLICATION):
             return None
         return sum(period.missed_operations for period in self.periods if period.source is not Source.PROBES)
+
+    def to_data(self, zero: float = 0.0) -> dict[str, object]:
+        """Return the JSON representation of one SQL app's impact, with times relative to `zero`."""
+        return {
+            "stalled_s": None if self.stalled_s is None else round(self.stalled_s, 1),
+            "periods": [period.to_data(zero) for period in self.periods],
+        }
 
 
 NO_MEASUREMENT = ImpactSummary()

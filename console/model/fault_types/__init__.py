@@ -29,7 +29,7 @@ _FAMILIES = (
 FAULTS: dict[str, Fault] = {fault.kind: fault for fault in chain.from_iterable(_FAMILIES)}
 BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
-LOAD_FAULTS = (FaultType.OVERLOAD, FaultType.HOT_KEYS)  # these target the client, but symptoms can appear on any store
+LOAD_FAULTS = tuple(kind for kind, fault in FAULTS.items() if fault.adds_load)
 SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
 # All fault names that a diagnosis can use (docs/reference/recording-format.md).
 DIAGNOSIS_WORDS = tuple(word for word in FaultType if word not in SAME_AS)

@@ -59,6 +59,7 @@ CONTROL_PLANE_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("limited"),
+        is_latent=True,
     ),
     *(
         Fault(

@@ -24,6 +24,8 @@ NETWORK_FAULTS = (
         targets=ANY_SERVER,
         failure_type="error",
         status=CUT_OFF,
+        is_hard_failure=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.ISOLATE_PD,
@@ -34,6 +36,7 @@ NETWORK_FAULTS = (
         targets=(Role.STORE,),
         failure_type="error",
         status=ComponentStatus("isolated", "from PD", Links.PD, LinkState.CUT),
+        cuts_off=(Role.PD,),
     ),
     Fault(
         kind=FaultType.ISOLATE_PEERS,
@@ -54,6 +57,8 @@ NETWORK_FAULTS = (
         ),
         failure_type="error",
         status=ComponentStatus("isolated", "from peers", Links.PEERS, LinkState.CUT),
+        cuts_off_peers=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.ISOLATE_CLIENTS,
@@ -65,6 +70,8 @@ NETWORK_FAULTS = (
         failure_type="error",
         removes_target=False,
         status=ComponentStatus("no link", "to clients", Links.CLIENTS, LinkState.CUT),
+        cuts_off=(Role.LOAD, Role.TIDB),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.ONE_WAY,
@@ -77,6 +84,7 @@ NETWORK_FAULTS = (
         failure_type="error",
         status=ComponentStatus("isolated", "one way", Links.PEERS, LinkState.CUT),
         also_diagnosed_as=FaultType.ISOLATE_PEERS,  # a connection needs both directions
+        cuts_off_peers=True,
     ),
     Fault(
         kind=FaultType.CUT_BETWEEN,
@@ -118,6 +126,7 @@ NETWORK_FAULTS = (
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("lossy", "network", Links.ALL, LinkState.LOSSY),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.LATENCY,
@@ -149,6 +158,7 @@ NETWORK_FAULTS = (
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.REORDER,
@@ -233,6 +243,7 @@ NETWORK_FAULTS = (
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.DNS,
@@ -244,6 +255,7 @@ NETWORK_FAULTS = (
         failure_type="error",
         removes_target=False,
         status=ComponentStatus("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
+        is_latent=True,
     ),
     Fault(
         kind=FaultType.FLAPPING,
@@ -258,5 +270,6 @@ NETWORK_FAULTS = (
         ),
         failure_type="error",
         status=ComponentStatus("flapping", "network", Links.ALL, LinkState.LOSSY),
+        has_store_symptoms=True,
     ),
 )

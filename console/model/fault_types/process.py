@@ -20,6 +20,9 @@ PROCESS_FAULTS = (
         targets=ANY_SERVER,
         ends_process=True,
         status=DEAD,
+        is_hard_failure=True,
+        is_shown_by_state=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.STOP,
@@ -41,6 +44,9 @@ PROCESS_FAULTS = (
         ),
         ends_process=True,
         status=build_down_status("stopped"),
+        is_hard_failure=True,
+        is_shown_by_state=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.PAUSE,
@@ -50,6 +56,9 @@ PROCESS_FAULTS = (
         help="Pauses the process, leaving its sockets open; revert resumes it.",
         targets=ANY_SERVER,
         status=FROZEN,
+        is_hard_failure=True,
+        is_shown_by_state=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.RESTART,
@@ -63,6 +72,8 @@ PROCESS_FAULTS = (
         momentary=True,
         ends_process=True,
         status=build_down_status("restarting"),
+        is_hard_failure=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.CRASH_LOOP,
@@ -78,6 +89,8 @@ PROCESS_FAULTS = (
         failure_type="crash",
         ends_process=True,
         status=build_down_status("crash loop"),
+        is_hard_failure=True,
+        has_store_symptoms=True,
     ),
     Fault(
         kind=FaultType.LONG_ABSENCE,
@@ -112,6 +125,8 @@ COMPOSITE_FAULTS = (
         targets=(Role.PD,),
         majority=True,
         default_duration_s=60,
+        is_hard_failure=True,
+        is_shown_by_state=True,
     ),
     Fault(
         kind=FaultType.ROLLING_RESTART,

@@ -55,6 +55,8 @@ RESOURCE_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("low on CPU"),
+        sets_limit=True,
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.CPU_STRESS,
@@ -72,6 +74,7 @@ RESOURCE_FAULTS = (
             "no CPU quota is set, and an unrelated process is running in its container",
             unseen=True,
         ),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.MEMORY,
@@ -84,6 +87,8 @@ RESOURCE_FAULTS = (
         failure_type="resource",
         ends_process=True,
         status=ComponentStatus("low on RAM"),
+        is_hard_failure=True,
+        sets_limit=True,
     ),
     Fault(
         kind=FaultType.DISK_SLOW,
@@ -108,6 +113,7 @@ RESOURCE_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("slow disk"),
+        needs_leaders=True,
     ),
     Fault(
         kind=FaultType.DISK_HANG,

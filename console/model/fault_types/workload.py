@@ -29,6 +29,7 @@ WORKLOAD_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("overloaded"),
+        adds_load=True,
     ),
     Fault(
         kind=FaultType.HOT_KEYS,
@@ -41,6 +42,7 @@ WORKLOAD_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("hot region"),
+        adds_load=True,
     ),
     Fault(
         kind=FaultType.CLIENT_PAUSED,
@@ -52,5 +54,7 @@ WORKLOAD_FAULTS = (
         failure_type="resource",
         removes_target=False,
         status=FROZEN,
+        is_hard_failure=True,
+        is_shown_by_state=True,
     ),
 )

@@ -98,7 +98,7 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "no client requests are succeeding"))
     for health in list_failing(cluster):
-        if health.name not in named_components or health.doubt is Reachability.SEEN_BY_PD:
+        if health.name not in named_components or health.doubt in (Reachability.SEEN_BY_PD, Reachability.SERVES_SQL):
             label = health.condition.label if health.doubt is None else "unreachable"
             text = f"{health.name} is {label}: {health.why}"
             reasons.append(HealthProblem(health.condition.value, health.name, text))

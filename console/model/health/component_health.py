@@ -244,6 +244,8 @@ def _evaluate_failed_port(cluster: Cluster, name: str, probe: Probe) -> _Assessm
         why = f"{port}, and its host {cluster.instances[name].host} cannot be observed"
     elif reachability is Reachability.UNDECIDED:
         why = f"{port}, but no other source confirms a failure"
+    elif reachability is Reachability.SERVES_SQL:
+        why = f"its status port is {probe.reach.label}, but SQL works; open that port to this host"
     else:
         failure = "time out" if probe.reach.timed_out else "are refused"
         report = "still gets its heartbeats" if name in cluster.stores else "reports it as running"

@@ -239,9 +239,14 @@ def list_notes(cluster: Cluster) -> list[str]:
     for name, server in cluster.sql_servers.items():
         if server.is_scaled_in:
             notes.append(f"PD still lists SQL server {name}, which is not running")
+    return notes + _list_sql_notes(cluster)
+
+
+def _list_sql_notes(cluster: Cluster) -> list[str]:
     if cluster.sql.login_problem:
-        notes.append(describe_login_problem(cluster.sql.login_problem))
-    return notes
+        return [describe_login_problem(cluster.sql.login_problem)]
+    problem = cluster.apps.latest.problem
+    return [f"apps are not measured: {problem}"] if problem else []
 
 
 def list_unlisted(cluster: Cluster, role: Role) -> set[str]:

@@ -2,7 +2,8 @@
 
 A failed probe counts against a server only while other servers respond. A timeout also needs a second opinion from the
 platform, PD's heartbeats or the other PD members. If none of them has one, it must last `MIN_DOWN_SILENCE_S`.
-A firewall can refuse connections too, so PD's later reports also outweigh a refusal.
+A firewall can refuse connections too, so PD's later reports also outweigh a refusal. So does working SQL, for the
+status port of a TiDB server.
 """
 
 from __future__ import annotations
@@ -10,7 +11,10 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from console.model.cluster import Cluster, PdStore, Probe
+from console.model.component import Role
 from console.model.observation import Reach
+
+from .membership import list_components
 
 MAX_RESPONSE_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
 MAX_RESPONSE_AGE_S = 3.0  # how long another response outweighs a probe timeout
@@ -26,6 +30,7 @@ class Reachability(Enum):
 
     RESPONDING = auto()  # it has just responded to another request
     SEEN_BY_PD = auto()  # only the console cannot reach it
+    SERVES_SQL = auto()  # SQL works, so its status port may be all that the console cannot reach
     UNDECIDED = auto()  # more evidence is due within seconds
     UNOBSERVABLE = auto()  # its host or the whole cluster is unreachable too
     DOWN = auto()
@@ -33,6 +38,8 @@ class Reachability(Enum):
 
 def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachability:
     """Interpret a server's failing port probe."""
+    if (opinion := consult_sql(cluster, name, probe)) is not None:
+        return opinion
     if probe.down_since is None or cluster.sparse:  # the order of responses is unknown
         return _conclude_failure(cluster, name, probe)
     if is_disconnected(cluster, name):
@@ -58,6 +65,52 @@ def evaluate_reachability(cluster: Cluster, name: str, probe: Probe) -> Reachabi
     if ended - max(began, responded_at) < MIN_DOWN_SILENCE_S:
         return Reachability.UNDECIDED
     return _conclude_failure(cluster, name, probe)
+
+
+def consult_sql(cluster: Cluster, name: str, probe: Probe) -> Reachability | None:
+    """Return SERVES_SQL if SQL contradicts a TiDB server's failing status port, or UNDECIDED while it still may.
+
+    Returns None for other roles, and if SQL says nothing in the server's favor.
+    """
+    if probe.down_since is None or not _may_serve_sql(cluster, name):
+        return None
+    if probe.at - find_last_response(cluster, name) < MAX_RESPONSE_AGE_S and probe.last_ok is not None:
+        return None  # The port is slow or has only just failed.
+    greetings = cluster.sql.greetings
+    has_greeted = name in greetings.servers and greetings.t > probe.down_since
+    if has_greeted or _is_endpoint_unexplained(cluster, probe):
+        return Reachability.SERVES_SQL
+    is_new = probe.last_ok is None and probe.at - probe.down_since < MIN_DOWN_SILENCE_S
+    return Reachability.UNDECIDED if is_new and name in cluster.instances else None
+
+
+def list_failing_status_ports(cluster: Cluster) -> list[str]:
+    """List the TiDB servers that may be serving although their status port fails."""
+    failing = (name for name in list_components(cluster, Role.TIDB) if cluster.get_port_probe(name).lost)
+    return [name for name in failing if _may_serve_sql(cluster, name)]
+
+
+def _may_serve_sql(cluster: Cluster, name: str) -> bool:
+    """Return whether this is a TiDB server that neither the platform nor PD reports as gone."""
+    instance = cluster.instances.get(name)
+    if instance is None:
+        return name in cluster.sql_servers and bool(cluster.sql_servers[name].has_lease)
+    is_running = instance.state in ("running", "unobservable") and not is_disconnected(cluster, name)
+    return instance.role is Role.TIDB and is_running
+
+
+def _is_endpoint_unexplained(cluster: Cluster, probe: Probe) -> bool:
+    """Return whether the SQL endpoint works although every status port fails, so that some server must be serving."""
+    latest = cluster.sql.rounds[-1] if cluster.sql.rounds else None
+    if latest is None or latest.has_failed:
+        return False
+    # TiProxy sends its own greeting. Without a platform, it cannot be ruled out.
+    may_be_tiproxy = not cluster.instances or bool(list_components(cluster, Role.TIPROXY))
+    if latest.is_greeting_only and may_be_tiproxy:
+        return False
+    began = latest.t - latest.seconds - MAX_RESPONSE_TRAVEL_S
+    ports = (probe, *map(cluster.get_port_probe, list_components(cluster, Role.TIDB)))
+    return all(each.last_ok is None or (each.down_since is not None and each.down_since < began) for each in ports)
 
 
 def _evaluate_refusal(cluster: Cluster, name: str, probe: Probe) -> Reachability:

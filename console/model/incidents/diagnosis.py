@@ -142,6 +142,8 @@ class Diagnosis(Struct, frozen=True):
     @property
     def headline(self) -> str:
         """The first sentence of the narrative, without the period."""
+        if self.sql is not None and self.sections is not None:  # An app's name can contain a period.
+            return self.sections.headline.removesuffix(".")
         return self.narrative.partition(". ")[0].removesuffix(".")
 
     @property

@@ -50,11 +50,6 @@ class Finding(Struct, frozen=True):
     is_left_over: bool = False  # left over from a previous incident
 
     @property
-    def alone(self) -> bool:
-        """The released name of `is_strong`, which `console.demo` exposes."""
-        return self.is_strong
-
-    @property
     def key(self) -> tuple[DetectionSource, Symptom, str | None]:
         """The key that identifies the finding: its source, symptom and component."""
         return (self.source, self.symptom, self.component)
@@ -91,11 +86,6 @@ class Incident(Struct, frozen=True):
     domain: Domain | None = None  # the zone or host in which most or all servers are affected
 
     @property
-    def sure(self) -> bool:
-        """The released name of `is_confirmed`, which `console.demo` exposes."""
-        return self.is_confirmed
-
-    @property
     def facts(self) -> list[Finding]:
         """The findings reported directly by the platform or PD, oldest first. Empty if the cause is inferred."""
         return [f for f in self.findings if f.fault is not None]
@@ -104,11 +94,6 @@ class Incident(Struct, frozen=True):
     def is_transient(self) -> bool:
         """Whether the incident ended without being confirmed."""
         return self.ended is not None and not self.is_confirmed
-
-    @property
-    def flicker(self) -> bool:
-        """The released name of `is_transient`, which `console.demo` exposes."""
-        return self.is_transient
 
     @property
     def began_before_session(self) -> bool:

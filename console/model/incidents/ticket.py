@@ -85,12 +85,17 @@ class Ticket(Struct, frozen=True):
     began_wall: float
     over_wall: float | None
     evidence: tuple[str, ...] = ()
-    # Keys: author, fault, component, domain, confidence, narrative, action, cause_over.
+    # Keys: author, fault, component, domain, confidence, narrative, action, cause_over, and apps if any were down.
     diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
     record: str = ""  # path of the recording
     injection: str = ""  # the injected fault and its ID, once revealed
     run: str = ""
     incidents: tuple[str, ...] = ()  # IDs of its occurrences in the current session, oldest first
+    is_record_expired: bool = False  # its file no longer exists
+
+    def describe_record(self) -> str:
+        """Return the path of the recording, and whether it has expired."""
+        return f"{self.record} (expired or deleted)" if self.is_record_expired else self.record
 
     @property
     def is_open(self) -> bool:
@@ -98,9 +103,15 @@ class Ticket(Struct, frozen=True):
         return self.over_wall is None
 
     @property
+    def subject(self) -> str:
+        """The components, for a title. If none is at fault, the SQL apps that were down."""
+        apps = self.diagnosis.get("apps") if self.component == WHOLE_CLUSTER else None
+        return str(apps or self.component)
+
+    @property
     def place(self) -> str:
-        """The display name of the failed domain, such as `zone:b`, or of the components if there is no domain."""
-        return str(self.diagnosis.get("domain") or self.component)
+        """The display name of the failed domain, such as `zone:b`, or the subject if there is no domain."""
+        return str(self.diagnosis.get("domain") or self.subject)
 
     @property
     def narrative(self) -> str:

@@ -64,6 +64,7 @@ class RunFacts(TypedDict, total=False):
     slow_tail_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
     periods: list[dict[str, Any]]  # client impact periods (docs/reference/workloads.md); added in version 0.7.0
+    apps: dict[str, dict[str, Any]]  # `stalled_s` and `periods` of each SQL app
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]

@@ -10,6 +10,9 @@ from collections.abc import Iterable, Mapping
 ErrorCodes = tuple[tuple[str, int], ...]
 TIMEOUT_CODE = "timeout"  # the client gave up waiting
 OTHER_CODE = "other"  # the client reported no number
+LOGIN_DENIED_CODES = ("1045", "1251", "1698")
+ACCOUNT_BLOCKED_CODES = ("1862", "3118", "3955")  # password expired, locked, and locked after failed logins
+LOGIN_CODES = (*LOGIN_DENIED_CODES, *ACCOUNT_BLOCKED_CODES)
 MAX_CODES = 20  # rarer ones count as `OTHER_CODE`
 MAX_COUNT = 10**12
 MAX_DESCRIBED_CODES = 4
@@ -24,6 +27,7 @@ _MEANING_BY_CODE = {
     "1054": "unknown column",
     "1062": "duplicate key",
     "1064": "syntax error",
+    "1136": "column count mismatch",
     "1142": "missing privilege",
     "1146": "table does not exist",
     "1205": "lock wait timeout",
@@ -31,12 +35,15 @@ _MEANING_BY_CODE = {
     "1317": "query interrupted",
     "1406": "data too long",
     "1836": "read-only mode",
+    "1862": "password expired",
     "2002": "cannot connect",
     "2003": "cannot connect",
     "2006": "server has gone away",
     "2013": "lost connection",
     "2026": "TLS error",
     "3024": "query timeout",
+    "3118": "account locked",
+    "3955": "account locked after failed logins",
     "8020": "table locked",
     "8027": "schema out of date",
     "8028": "schema changed",

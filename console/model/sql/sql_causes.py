@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Self
 
 from msgspec import Struct
+
+from .error_codes import LOGIN_CODES
+
+INDEPENDENT = True  # No server fault leads to such a cause, so it outranks the diagnosis of a server's symptoms.
 
 
 class Layer(StrEnum):
@@ -19,17 +24,30 @@ class Layer(StrEnum):
 
 
 class SqlCause(StrEnum):
-    """The `fault` of a SQL diagnosis. None of these can be injected."""
+    """The `fault` of a SQL diagnosis. None of these can be injected.
+
+    Each member has a stored value, a definition for the model's prompt, and optionally `INDEPENDENT`.
+    """
+
+    definition: str
+    is_independent: bool
+
+    def __new__(cls, value: str, definition: str = "", is_independent: bool = False) -> Self:
+        member = str.__new__(cls, value)
+        member._value_ = value
+        member.definition = definition
+        member.is_independent = is_independent
+        return member
 
     UNKNOWN = "unknown"  # at most the layer is known
-    ENDPOINT_DOWN = "endpoint-down"
-    CONNECTION_LIMIT = "connection-limit"
-    FAILED_LOGINS = "failed-logins"
-    READ_ONLY = "read-only"
-    SCHEMA_MISMATCH = "schema-mismatch"
-    SQL_ERRORS = "sql-errors"
-    LOCK_WAIT = "lock-wait"
-    THROTTLING = "throttling"
+    ENDPOINT_DOWN = "endpoint-down", "the SQL endpoint refuses, closes or ignores connections"
+    CONNECTION_LIMIT = "connection-limit", "TiDB rejects new connections because a connection limit is reached"
+    FAILED_LOGINS = "failed-logins", "client logins fail"
+    READ_ONLY = "read-only", "TiDB rejects writes because it is in read-only mode", INDEPENDENT
+    SCHEMA_MISMATCH = "schema-mismatch", "statements refer to a missing database, table, column or index", INDEPENDENT
+    SQL_ERRORS = "sql-errors", "statements fail with another error code"
+    LOCK_WAIT = "lock-wait", "statements wait for locks that another transaction holds"
+    THROTTLING = "throttling", "a quota or concurrency limit delays or rejects statements"
 
 
 class SqlExplanation(Struct, frozen=True):
@@ -124,6 +142,13 @@ ERROR_GROUPS = (
         is_never_normal=True,
     ),
 )
+
+
+def is_own_error(code: str) -> bool:
+    """Return whether an error comes from a client's account, statement or schema, so that no server fault causes it."""
+    group = find_error_group(code)
+    is_about_servers = group in (OTHER_ERRORS, LIMIT_ERRORS) or group.is_never_normal
+    return code in LOGIN_CODES or (group.layer in (Layer.CLIENT, Layer.TIDB) and not is_about_servers)
 
 
 def find_error_group(code: str) -> ErrorGroup:

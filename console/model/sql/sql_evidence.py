@@ -16,6 +16,7 @@ SQL_MONITOR = "sql monitor"  # source name; the space keeps it distinct from com
 PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
 LOGIN_KIND = "login"
+GREETINGS_KIND = "greetings"
 PROXY_ERROR_CODE = "1105"  # TiProxy gives its own errors the code for unknown errors.
 WINDOW_S = 4.0  # Rates are averaged over this long.
 MAX_EVIDENCE_AGE_S = 8.0
@@ -170,6 +171,13 @@ class SqlProbeRound(Struct, frozen=True, omit_defaults=True):
         return self.result is not ConnectResult.ACCEPTED
 
 
+class SqlGreetings(Struct, frozen=True, omit_defaults=True):
+    """The TiDB servers whose SQL port has sent a greeting while their status port fails."""
+
+    servers: tuple[Text, ...] = ()
+    t: float = 0.0
+
+
 class InspectionTopic(StrEnum):
     """What an inspection reads from TiDB's system tables."""
 
@@ -232,6 +240,7 @@ class SqlEvidence(Struct, frozen=True):
 
     samples: tuple[SqlSample, ...] = ()
     rounds: tuple[SqlProbeRound, ...] = ()
+    greetings: SqlGreetings = SqlGreetings()
     inspection: SqlInspection | None = None
     login_problem: str = ""  # why the console monitors without a login, and what to do about it
     baseline: SqlRates | None = None  # the normal activity, which detection learns
@@ -295,4 +304,4 @@ def _lacks_timestamps(samples: list[SqlSample]) -> bool:
 
 def describe_login_problem(problem: str) -> str:
     """Return a note that says what the console cannot see without a login, and why it has none."""
-    return f"no SQL login, so connection limits, locks and running statements are not monitored: {problem}"
+    return f"no SQL login, so apps, connection limits, locks and running statements are not monitored: {problem}"

@@ -111,9 +111,9 @@ class Cause:
 
     @property
     def is_stalling(self) -> bool:
-        """Whether clients are stalled now, even if only in the aftermath."""
-        findings = (episode.finding for episode in self.episodes)
-        return any(each.active and each.is_strong and each.symptom.has(Trait.STALL) for each in findings)
+        """Whether clients are stalled or an app is down now, even if only in the aftermath."""
+        active = (each.finding.symptom for each in self.episodes if each.finding.active and each.finding.is_strong)
+        return any(symptom.has(Trait.STALL) or symptom is Symptom.APP_DOWN for symptom in active)
 
     def add_episode(self, episode: Episode) -> None:
         """Add an episode, and update the cause's end time, kinds and components."""

@@ -22,7 +22,7 @@ from typing import NamedTuple
 from console.model.component import Role
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.servers.domains import Domain
-from console.model.vocabulary import Trait
+from console.model.vocabulary import Symptom, Trait
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
@@ -348,11 +348,14 @@ def _can_be_root(episode: Episode, t: float) -> bool:
 
     Normally, any strong finding can. The exception is a side effect that continues after its cause has ended. Slowness
     can do that harmlessly, for example until leaders are rebalanced, so it opens no incident. A stall does open one if
-    it continues for more than `MOMENT_S`, and a SQL symptom if it is too long for an aftereffect.
+    it continues for more than `MOMENT_S`, and a SQL symptom if it is too long for an aftereffect. An app that
+    is still down always has an incident.
     """
     finding = episode.finding
     if not episode.is_remainder or episode.strength is not EvidenceStrength.SHARED_EFFECT:
         return finding.is_strong
+    if finding.symptom is Symptom.APP_DOWN:
+        return finding.active or episode.end - finding.onset > MOMENT_S
     if finding.symptom.has(Trait.SQL):
         return min(episode.end, t) - finding.onset > AFTERMATH_S
     return finding.symptom.has(Trait.STALL) and min(episode.end, t) - finding.onset > MOMENT_S

@@ -171,6 +171,12 @@ def reject_too_mild(episode: Episode, cause: Cause, _t: float) -> Relation | Non
     return Relation.NO_MATCH if is_mild else None
 
 
+def reject_own_errors(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Keep an app that fails because of its own account or schema out of a cause on a server."""
+    has_own_error = episode.finding.symptom is Symptom.APP_DOWN and episode.finding.value is not None
+    return Relation.NO_MATCH if has_own_error and cause.components else None
+
+
 def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Keep an episode out of a cause if it began before that cause.
 
@@ -264,6 +270,7 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Relation | None], ...] = (
     reject_stronger,
     reject_unrelated,
     reject_too_mild,
+    reject_own_errors,
     reject_earlier,
     join_while_active,
     join_next_cycle,

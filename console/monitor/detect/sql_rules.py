@@ -60,12 +60,12 @@ def has_mostly_errors(window: SqlWindow, group: ErrorGroup) -> bool:
 
 def has_new_errors(window: SqlWindow, group: ErrorGroup) -> bool:
     """A routine error must also pass `has_replaced_successes` to open an incident."""
-    if window.baseline.normal is None or not _are_errors_frequent(window, group):
-        return False
-    usual_share = window.baseline.measure_usual(lambda each: each.sum_errors(group) / each.get(SqlMetric.STATEMENTS))
-    min_share = min(ERROR_RATE_RATIO * usual_share, usual_share + MIN_TYPE_SHARE)
-    statements = max(each.get(SqlMetric.STATEMENTS) for each in (window.long_rates, window.baseline.normal))
-    return window.long_rates.sum_errors(group) >= min_share * statements + MIN_FAILURES_PER_S
+    return _are_errors_frequent(window, group) and _have_errors_tripled(window, group)
+
+
+def has_rising_errors(window: SqlWindow, group: ErrorGroup) -> bool:
+    """However small their share, these may be all the statements of a small app, so they count once they last."""
+    return window.rates.sum_errors(group) >= MIN_FAILURES_PER_S and _have_errors_tripled(window, group)
 
 
 def has_replaced_successes(window: SqlWindow, group: ErrorGroup) -> bool:
@@ -119,7 +119,10 @@ def has_general_slowdown(rates: SqlRates, normal: SqlRates) -> bool:
 
 
 def has_lock_queue(rates: SqlRates, normal: SqlRates | None) -> bool:
-    return min(measure_slow_time(rates, normal), measure_lock_time(rates, normal)) >= MIN_HARMFUL_EXTRA
+    """Database time can stay flat if the waiting sessions replace busy ones, so lost throughput also shows harm."""
+    has_halved = normal is not None and rates.successes < normal.successes / 2
+    is_harmful = has_halved or measure_slow_time(rates, normal) >= MIN_HARMFUL_EXTRA
+    return is_harmful and measure_lock_time(rates, normal) >= MIN_HARMFUL_EXTRA
 
 
 def has_backlog(rates: SqlRates, normal: SqlRates) -> bool:
@@ -152,3 +155,12 @@ def _are_errors_frequent(window: SqlWindow, group: ErrorGroup) -> bool:
     type_rates = [before.get(SqlMetric.COUNT_BY_TYPE + name) for name in group.statement_types]
     limits = [MIN_TYPE_SHARE * rate for rate in type_rates if rate >= MIN_CLIENT_OPS]
     return window.rates.sum_errors(group) >= min([*limits, MIN_ERROR_SHARE * window.rates.get(SqlMetric.STATEMENTS)])
+
+
+def _have_errors_tripled(window: SqlWindow, group: ErrorGroup) -> bool:
+    if window.baseline.normal is None:
+        return False
+    usual_share = window.baseline.measure_usual(lambda each: each.sum_errors(group) / each.get(SqlMetric.STATEMENTS))
+    min_share = min(ERROR_RATE_RATIO * usual_share, usual_share + MIN_TYPE_SHARE)
+    statements = max(each.get(SqlMetric.STATEMENTS) for each in (window.long_rates, window.baseline.normal))
+    return window.long_rates.sum_errors(group) >= min_share * statements + MIN_FAILURES_PER_S

@@ -324,6 +324,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL logins [are failing|failed]"),
     Symptom.SQL_STUCK: _shared_effect(
         Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL statements [are|were] slow"),
+    Symptom.APP_DOWN: _shared_effect(
+        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS,
+        template="no statement of {detail} [succeeds|succeeded]"),
     Symptom.SQL_ENDPOINT_DOWN: _shared_effect(
         Signal.READS, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="new connections to {detail} [fail|failed]"),
     Symptom.UNSERVED: _shared_effect(

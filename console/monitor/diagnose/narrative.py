@@ -17,6 +17,7 @@ from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypo
 from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
+from console.monitor.impact.app_text import list_stalled
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
@@ -153,7 +154,8 @@ def diagnose(
     onset = incident.began if known_start is None else known_start
     is_over = incident.cause_ended is not None
     ambiguity = None if is_over else find_ambiguity(hypotheses)
-    stalled_s = None if impact.stalled_s is None else round(impact.stalled_s, 1)
+    stalled = impact if impact.stalled_s else next(iter(list_stalled(impact).values()), impact)
+    stalled_s = None if stalled.stalled_s is None else round(stalled.stalled_s, 1)
     return Diagnosis(
         fault=best.fault,
         component=best.component,

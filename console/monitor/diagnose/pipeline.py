@@ -44,7 +44,7 @@ CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnose
 
 def rank_impact(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool]:
     """Return whether an incident is causing an outage now, and whether it is causing any client impact."""
-    ongoing = {period.type for period in diagnosed_incident.impact.periods if period.is_ongoing}
+    ongoing = {period.type for period in diagnosed_incident.impact.all_periods if period.is_ongoing}
     return ImpactType.STALLED in ongoing or ImpactType.BLOCKED in ongoing, bool(ongoing)
 
 

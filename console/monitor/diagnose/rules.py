@@ -208,18 +208,20 @@ def _explain_components(
             is_settled=not is_open_to_change,
             may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
-        if scored.evidence.is_unverified or _may_be_partition(scored, incident, cluster):
+        if scored.evidence.is_unverified or _may_be_other_failure(scored, incident, cluster):
             confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
     return (hypotheses[0], *alternatives)
 
 
-def _may_be_partition(scored: ScoredSignature, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether the port probes have yet to rule out a partition that looks like this fault."""
-    if scored.signature.fault is FaultType.ISOLATE_CLIENTS:  # The console must have reached the server all along.
-        return (cluster.get_port_probe(scored.evidence.component).missed_at or 0.0) > incident.began
-    return scored.signature.fault is FaultType.PAUSE and scored.evidence.lacks_direct_result
+def _may_be_other_failure(scored: ScoredSignature, incident: Incident, cluster: Cluster) -> bool:
+    """Return whether the probes have yet to rule out another failure that looks like this fault."""
+    if scored.signature.fault is FaultType.PAUSE:
+        return scored.evidence.lacks_direct_result
+    servers = {"target": [scored.evidence.component], "pd": list_components(cluster, Role.PD)}
+    misses = (cluster.get_port_probe(name).missed_at for key in scored.signature.must_respond for name in servers[key])
+    return any((missed_at or 0.0) > incident.began for missed_at in misses)
 
 
 def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Cluster) -> Hypothesis:

@@ -28,6 +28,8 @@ def evaluate_severity(
     is_stalled = incident.ended is None and any(each.symptom is Symptom.STALLED for each in incident.findings)
     if is_stalled and cluster.workload.outages.ongoing is not None:  # even if it began under another incident
         return "critical"
+    if any(each.symptom is Symptom.APP_DOWN for each in incident.findings):
+        return "critical"
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
     if best_hypothesis.fault in (FaultType.INCONSISTENCY, FaultType.QUORUM_LOSS):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
 from statistics import fmean
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ from msgspec import Struct
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact, Measurement
-from console.model.clients.impact_summary import ImpactSummary
+from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.util.structs import replace
 
@@ -75,7 +76,25 @@ def summarize_faults(
             owner = _find_owner(part, rivals, impact)
             if owner is not None:
                 owned.append((part, owner))
-    return {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
+    summaries = {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
+    if not impact.apps:
+        return summaries
+    by_app = {name: summarize_faults(app, faults, rivals=rivals) for name, app in sorted(impact.apps.items())}
+    for fault in faults:
+        apps = {
+            name: each[fault.key]
+            if each[fault.key].periods or _was_served(impact.apps[name], fault)
+            else NO_MEASUREMENT
+            for name, each in by_app.items()
+        }
+        summaries[fault.key] = replace(summaries[fault.key], apps=apps)
+    return summaries
+
+
+def _was_served(app: ClientImpact, fault: FaultSpan) -> bool:
+    samples = () if app.traffic is None else reversed(app.traffic.samples)
+    during = takewhile(lambda sample: sample.t - sample.seconds >= fault.began, samples)
+    return any(sample.count and sample.t <= fault.ended for sample in during)
 
 
 def summarize_span(

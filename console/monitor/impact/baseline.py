@@ -15,8 +15,10 @@ from console.model.application import Period
 from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactType, Source
 from console.model.sql.error_codes import ErrorCodes, count_errors
+from console.util.structs import replace
 
 from .thresholds import (
+    AVERAGE_TOLERANCE,
     BASELINE_S,
     CATCH_UP_S,
     DEGRADED_SHARE,
@@ -144,6 +146,7 @@ class Rater(Struct):
     _former: Baseline = Baseline()  # from before a gap in the samples
     _updated_at: float = -math.inf
     _load_changed: float = -math.inf
+    _first_average_ops: float = 0.0  # the tool's own average since its start, as it first reported it
     _aftermath: _Aftermath = _Aftermath()
 
     def rate(
@@ -174,6 +177,10 @@ class Rater(Struct):
             self._load_changed = previous.ended
             if previous.share > DEGRADED_SHARE:
                 self._aftermath = _Aftermath(self._aftermath.fault_ended)
+        self._first_average_ops = self._first_average_ops or sample.average_ops
+        if not is_in_fault and self._has_burst_ended(sample):
+            self.baseline = replace(self.baseline, ops=sample.average_ops)
+            self._learned = ()
         self._previous = rated = RatedSample(
             began=began,
             ended=sample.t,
@@ -190,6 +197,12 @@ class Rater(Struct):
         if not self.is_fixed and not self._is_abnormal(rated):
             self._learn(rated)
         return rated
+
+    def _has_burst_ended(self, sample: TrafficSample) -> bool:
+        """Return whether the baseline was a client catching up after a fault that ended before the first sample."""
+        average = sample.average_ops
+        is_at_average = average / AVERAGE_TOLERANCE >= sample.ops >= AVERAGE_TOLERANCE * average > 0
+        return is_at_average and max(average, self._first_average_ops) <= DEGRADED_SHARE * (self.baseline.ops or 0.0)
 
     def _find_max_gap_s(self, previous: RatedSample, sample: TrafficSample) -> float:
         max_gap_s = 0.0 if self.is_fixed else (MAX_MISSING_SAMPLES - 1) * sample.seconds

@@ -128,10 +128,17 @@ def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[Impa
 
 def _find_failures(samples: Samples, source: Source) -> list[ImpactPeriod]:
     now = samples[-1].ended
+    outage_edges = {t for each in samples if each.is_in_outage for t in (each.began, each.ended)}
+
+    def has_failed(sample: RatedSample) -> bool:
+        if sample.baseline.errors_per_s is None and not outage_edges.isdisjoint((sample.began, sample.ended)):
+            return sample.errors > 0 or sample.has_excess_errors  # An outage begins and ends within a sample.
+        return sample.has_excess_errors
+
     periods = []
     # An outage joins the errors of a client that backs off.
-    for series in _group_samples(samples, lambda each: each.is_in_outage or each.has_excess_errors, MAX_ERROR_GAP_S):
-        failed = [sample for sample in series if sample.has_excess_errors]
+    for series in _group_samples(samples, lambda each: each.is_in_outage or has_failed(each), MAX_ERROR_GAP_S):
+        failed = list(filter(has_failed, series))
         if not failed:
             continue
         group = select_overlapping(series, Period(failed[0].began, failed[-1].ended))

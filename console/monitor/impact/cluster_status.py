@@ -44,13 +44,18 @@ from console.model.incidents.incident import Incident
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.state_value import StateValue
-from console.util.formatting import format_duration
+from console.util.formatting import format_duration, pluralize
+from console.util.safe_output import clean_line
 from console.util.structs import replace
 
+from .app_state import list_failing_apps, list_named_outages, measure_downtime
+from .app_text import format_apps
 from .lag import describe_lag
 
 # SQL_STUCK is averaged and debounced, so on a real TiDB it stays active for 10 to 12s after a stall has ended.
 STUCK_FINDING_LAG_S = 15.0
+MAX_BRIEF_NAME = 12  # characters of an app's name that fit into a narrow header
+MAX_SUMMARY_NAME = 24  # so that the map has room for what follows the name
 
 _GRACEFUL_SHUTDOWNS = (FaultType.STOP, FaultType.RESTART)
 _STATUS_BY_DIAGNOSIS = {
@@ -146,6 +151,8 @@ def build_cluster_status(view: View) -> ClusterStatus:
     client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
     if view.cluster.application is None:
         client_state = _evaluate_sql_clients(causes, impact, client_state)
+    if not is_unknown:
+        client_state = _name_apps(view.cluster, impact, client_state)
     transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, impact, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
 
@@ -281,6 +288,10 @@ def _evaluate_sql_clients(causes: Sequence[OpenCause], impact: ClientImpact, mea
         effect = "failing" if stall is None else f"failing for {format_duration(stall.seconds)}"
         level = Impact.SLOWED if measured is None else measured.impact
         return State(level, StateValue.FAILING.fill_impact(0.0), f"clients {effect}", effect=effect)
+    failing = impact.find_ongoing(ImpactType.FAILING)
+    is_unexplained = failing is not None and failing.source is Source.TIDB and all(each.is_over for each in causes)
+    if is_unexplained and measured is not None and measured.value == StateValue.FAILING.fill_impact():
+        return None  # Detection decides whether errors in TiDB's totals matter.
     stalls = (period for period in impact.periods if period.type is ImpactType.STALLED)
     if any(impact.t - stall.ended < STUCK_FINDING_LAG_S for stall in stalls):
         return measured
@@ -288,6 +299,29 @@ def _evaluate_sql_clients(causes: Sequence[OpenCause], impact: ClientImpact, mea
     if measured is None and any(each.active and each.symptom is Symptom.SQL_STUCK for each in findings):
         return State(Impact.SLOWED, StateValue.SLOWED.fill_impact(0.0), "clients slowed", effect="slowed")
     return measured
+
+
+def _name_apps(cluster: Cluster, impact: ClientImpact, totals: State | None) -> State | None:
+    """Name the SQL apps that are down or failing. The JSON value remains one of those for all clients."""
+    are_totals_stalled = totals is not None and totals.impact is Impact.STALLED
+    if down := list_named_outages(cluster, are_totals_stalled=are_totals_stalled):
+        seconds = min(measure_downtime(cluster, impact, name) for name in down)
+        value = StateValue.STALLED.fill_impact(seconds) if totals is None else totals.value
+        effect = f"{_format_briefly(down)} down"
+        brief = f"{pluralize(len(down), 'app')} down" if len(down) > 1 or len(down[0]) > MAX_BRIEF_NAME else effect
+        return State(Impact.STALLED, value, f"{effect} for {format_duration(seconds)}", brief, effect)
+    if (
+        totals is not None
+        and totals.value == StateValue.FAILING.fill_impact()
+        and (failing := list_failing_apps(impact))
+    ):
+        effect = f"{_format_briefly(failing)} {totals.effect}"
+        return replace(totals, summary=effect, brief=f"{pluralize(len(failing), 'app')} failing", effect=effect)
+    return totals
+
+
+def _format_briefly(apps: Sequence[str]) -> str:
+    return format_apps((clean_line(name, MAX_SUMMARY_NAME) for name in apps), limit=1)
 
 
 def _evaluate_application(cluster: Cluster, application: ApplicationState, client_impact: ClientImpact) -> State | None:

@@ -3,8 +3,9 @@
 The fold applies this rule to each new interval. It knows nothing about faults, so detection and client impact both use
 its result.
 
-A load tool or a probe is always trying. TiDB cannot tell its clients apart, so there an attempt is a failed statement,
-a failed login beyond those of health checks, or a waiting session beyond those that always wait.
+A load tool or a probe is always trying. A SQL app's attempts are its errors and its waiting sessions. TiDB's metrics
+have only totals, so there an attempt is a failed statement, a failed login beyond those of health checks, or a waiting
+session beyond those that always wait. A few successes are taken for monitoring queries, unless the apps are counted.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from collections.abc import Sequence
 from operator import attrgetter
 from statistics import fmean, median
 
-from console.model.cluster import Outage, OutageState, TrafficSample, Workload
+from console.model.cluster import AppLoads, Outage, OutageState, TrafficSample, Workload
 from console.model.impact_periods import Source
+from console.model.sql.app_traffic import SLOW_POLL_S
 from console.util.structs import replace
 
 from .thresholds import (
@@ -53,6 +55,48 @@ def update_outages(load: Workload) -> Workload:
     return replace(load, earlier_outages=earlier, outages=state)
 
 
+def add_app_interval(state: OutageState, interval: TrafficSample) -> OutageState:
+    """Apply the next interval of one SQL app."""
+    if state.current is None and not interval.errors and not interval.sessions.waiting:
+        served = (*state.served[1 - MIN_BASELINE_INTERVALS :], interval) if interval.count else state.served
+        return replace(state, t=interval.t, served=served)
+    return _add_interval(state, interval, Source.SQL_APP)
+
+
+def apply_app_counts(load: Workload, apps: AppLoads) -> Workload:
+    """Replace the guesses about TiDB's totals with the apps' latest round, and its count of monitoring queries."""
+    if not load.by_sql:
+        return load
+    state = load.outages
+    outage = state.current
+    if apps.served_at == apps.counted_at:
+        if outage is not None and outage.is_confirmed:  # The next success ends it.
+            outage = replace(outage, tolerated_successes=-_MAX_TOLERATED_SUCCESSES, proven_until=0.0)
+        elif outage is not None and outage.began <= apps.counted_at - apps.latest.seconds:
+            outage = None
+        return replace(load, outages=replace(state, current=outage))
+
+    unserved = [each for app in apps.loads.values() if (each := app.outages.current) and each.is_ongoing]
+    confirmed = [each for each in unserved if each.is_confirmed and each.tried_at - apps.served_at >= OUTAGE_S]
+    if confirmed and state.ongoing is None:
+        outage = replace(
+            confirmed[0],
+            began=max(confirmed[0].began, apps.served_at),
+            min_waiting=state.standing_sessions + 0.5,
+            usual_logins_per_s=state.usual_logins_per_s,
+        )
+    if outage is not None:
+        outage = replace(
+            outage,
+            began=min([outage.began, *(max(each.began, apps.served_at) for each in unserved)]),
+            tried_at=max([outage.tried_at, *(each.tried_at for each in confirmed)]),
+            ended=max([outage.ended, *(each.ended for each in confirmed)]),
+            proven_until=apps.counted_at + SLOW_POLL_S if confirmed else 0.0,
+            tolerated_successes=outage.tolerated_successes + apps.latest.monitoring,
+        )
+    return replace(load, outages=replace(state, current=outage))
+
+
 def discount_inspection(load: Workload) -> Workload:
     """Keep the statements with which the console has just inspected TiDB from ending an outage."""
     outage = load.outages.current
@@ -77,10 +121,13 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     outage = state.current
     if outage is None:
         first_at = min(_find_first_attempt(state.served, began), max(state.waiting_since, began - HOLD_S))
-        outage = Outage(first_at, first_at, began, _find_min_waiting(state, began), state.usual_logins_per_s)
+        if source is Source.SQL_APP:
+            first_at = _find_first_app_attempt(state.served, interval)
+        min_waiting = _find_min_waiting(state, began) if source is Source.TIDB else 1.0
+        outage = Outage(first_at, first_at, began, min_waiting, state.usual_logins_per_s)
 
     attempts = interval.errors + failed_logins
-    if source is not Source.TIDB:
+    if not source.is_server_side:
         attempts += interval.seconds
     elif interval.sessions.waiting >= outage.min_waiting:
         attempts += interval.sessions.waiting * interval.seconds
@@ -92,6 +139,8 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
     if outage.is_confirmed:
         earlier = (*state.earlier, replace(outage, is_ongoing=False))
         state = replace(state, earlier=earlier[-MIN_BASELINE_INTERVALS:])
+    elif source is Source.SQL_APP and outage.tried_at - outage.began >= HOLD_S:
+        state = replace(state, unconfirmed=(*state.unconfirmed[1 - MIN_BASELINE_INTERVALS :], outage))
     return _learn_sessions(_learn_health_checks(replace(state, current=None), interval, health_checks), interval)
 
 
@@ -107,6 +156,8 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     # Monitoring queries come in bursts, so an outage can run into debt until it is long enough to be confirmed.
     may_borrow = source is Source.TIDB and outage.attempts and not outage.is_confirmed
     min_tolerated = -_BURST_SUCCESSES if may_borrow else 0.0
+    if interval.t <= outage.proven_until:
+        tolerated = max(tolerated, _BURST_SUCCESSES)
     if (successes and tolerated <= min_tolerated) or silence_s > MAX_BRIDGED_S:
         return None
     is_unserved = successes <= max(outage.inspection_queries, MIN_CLIENT_OPS * interval.seconds)
@@ -148,6 +199,18 @@ def _find_first_attempt(served: Sequence[TrafficSample], t: float) -> float:
         return t
     has_new_errors = served[-1].errors > ERROR_RATE_RATIO * fmean(each.errors for each in served[:-1])
     return min(t, served[-1].t) if has_new_errors else t
+
+
+def _find_first_app_attempt(served: Sequence[TrafficSample], interval: TrafficSample) -> float:
+    """Return when an app's first error or wait began. Errors that came with its last successes followed them."""
+    began = interval.t - interval.seconds
+    waiting_since = min(began, interval.t - interval.sessions.waited_s)
+    if not served:
+        return waiting_since
+    last = served[-1]
+    if last.errors and began - last.t < interval.seconds / 2:
+        return last.t - last.seconds * last.errors / (last.errors + last.count)
+    return max(last.t, waiting_since)
 
 
 def _find_min_waiting(state: OutageState, t: float) -> float:

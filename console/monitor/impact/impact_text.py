@@ -9,6 +9,14 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import describe_error_codes
 from console.util.formatting import format_duration, pluralize
 
+from .app_text import (
+    MAX_NAMED_APPS,
+    format_apps,
+    format_subject,
+    list_affected,
+    list_instead_of_totals,
+    list_unaffected,
+)
 from .thresholds import DEGRADED_SHARE, MIN_MISSED_S
 
 NOT_MEASURED = "Client impact was not measured."
@@ -23,6 +31,7 @@ _SUBJECT_BY_SOURCE = {
     Source.CLIENT: "Clients",
     Source.CHECK: "Check clients",
     Source.TIDB: "SQL clients",
+    Source.SQL_APP: "Clients",
     Source.STORES: "Clients",
     Source.PROBES: "Read probes",
 }
@@ -68,6 +77,13 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
         is_final: If False, the duration of an ongoing period is shown as a lower bound.
         names_clients: If False, the subject "clients" is omitted because the context already names them.
     """
+    if affected := list(list_instead_of_totals(summary).items()):
+        parts = [
+            f"{name} {', '.join(_list_effects(app, is_final=is_final))}" for name, app in affected[:MAX_NAMED_APPS]
+        ]
+        if len(affected) > MAX_NAMED_APPS:
+            parts.append(f"{pluralize(len(affected) - MAX_NAMED_APPS, 'more app')} affected")
+        return "; ".join(parts) + (" (shared)" if summary.is_shared else "")
     if summary.is_elsewhere:
         return SEE_OTHER_INCIDENT
     blocked = summary.find_longest(ImpactType.BLOCKED)
@@ -154,12 +170,36 @@ def describe_impact(summary: ImpactSummary, *, is_open: bool) -> str:
     return " ".join(list_impact_sentences(summary, is_open=is_open))
 
 
-def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]:
+def list_impact_sentences(summary: ImpactSummary, *, is_open: bool, names_unaffected: bool = True) -> list[str]:
     """Return sentences that describe the impact, most important first. The list may be empty for a new incident.
 
     Args:
         is_open: Whether the incident is still open, in which case the text also describes the current state.
+        names_unaffected: If False, the SQL apps that were spared are omitted because the context already names them.
     """
+    if not (apps := _describe_apps(summary, is_open=is_open)):
+        return _describe_all_clients(summary, is_open=is_open)
+    if names_unaffected and (unaffected := list_unaffected(summary)):
+        apps.append(f"{format_subject(unaffected, is_past=not is_open)} unaffected.")
+    # TiDB's totals add nothing to the apps, unless they show that nobody was served.
+    is_total = summary.source is not Source.TIDB or (summary.stalled_s and not list_unaffected(summary))
+    return [*_describe_all_clients(summary, is_open=is_open), *apps] if is_total and summary.periods else apps
+
+
+def _describe_apps(summary: ImpactSummary, *, is_open: bool) -> list[str]:
+    """Return a sentence for each of the worst affected SQL apps."""
+    affected = list(list_affected(summary).items())
+    sentences = []
+    for name, app in affected[:MAX_NAMED_APPS]:
+        codes = describe_error_codes(app.error_codes, stated_total=app.errors)
+        effects = ", ".join(_list_effects(app, is_final=not is_open))
+        sentences.append(f"{name} {effects} ({codes})." if codes else f"{name} {effects}.")
+    if others := [name for name, _ in affected[MAX_NAMED_APPS:]]:
+        sentences.append(f"Also affected: {format_apps(others)}.")
+    return sentences
+
+
+def _describe_all_clients(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     if summary.is_stalled_elsewhere:
         return [STALLED_ELSEWHERE]
     if summary.is_elsewhere:

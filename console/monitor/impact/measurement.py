@@ -16,6 +16,7 @@ from console.model.vocabulary import Symptom, Trait
 from console.monitor.impact.probe_errors import ProbeCounts
 from console.util.structs import replace
 
+from .app_impact import AppImpactLog
 from .merging import add_probe_periods, interpret_server_periods
 from .reference_rates import list_load_changes
 from .thresholds import HOLD_S, MAX_BRIDGED_S, MAX_DETECTION_LAG_S, MAX_INTERVALS, MAX_MISSING_SAMPLES, RELEARN_S
@@ -47,6 +48,7 @@ class ImpactLog:
         self._login_failures: list[Period] = []
         self._probe_track = ProbeTrack()
         self._application_track = ApplicationTrack()
+        self._app_log = AppImpactLog()
         self._traffic_track: TrafficTrack | None = None
         self._earlier_traffic = TrafficHistory()  # of the workloads before the current one
         self._final: tuple[ImpactPeriod, ...] = ()  # the periods that ended by `_final_until`
@@ -94,7 +96,8 @@ class ImpactLog:
         history = impact.history
         if impact.traffic is not self.latest.traffic or impact.shows_probes != self.latest.shows_probes:
             history = _extend_history(self._earlier_traffic, impact)
-        self.latest = replace(impact, periods=periods, history=replace(history, periods=periods))
+        apps = self._app_log.update(cluster.apps, cluster.t, faults, periods) if cluster.apps.loads else impact.apps
+        self.latest = replace(impact, periods=periods, history=replace(history, periods=periods), apps=apps)
         return self.latest
 
     def _select_recent(self, measurement: Measurement | None, *, is_live: bool) -> list[ImpactPeriod]:

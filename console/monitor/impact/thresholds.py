@@ -18,6 +18,7 @@ MIN_BASELINE_SAMPLES = 3  # the minimum for a median to ignore one outlier
 MIN_BASELINE_S = 4.5  # fewer samples suffice if they span this long, because each is already an average
 RELEARN_S = 10.0  # how long the data check must have run before a baseline includes its load
 CATCH_UP_S = 120.0  # for this long after a fault, a rate-limited client may run faster to make up for lost time
+AVERAGE_TOLERANCE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
 MIN_BURST_SIGMAS = 2.0  # standard deviations above the baseline; less than this is noise, not a client catching up
 MIN_CLIENT_OPS = 1.0  # server counters below this rate reflect health checks and monitoring, not a client
 MIN_STEADY_OPS = 5.0  # minimum traffic that can replace a workload; at this rate, a 2s stall is significant

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import codecs
 import glob
 import gzip
 import io
+import json
 import operator
 import os
 import re
 import stat
 import zlib
 from array import array
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -24,6 +25,8 @@ import msgspec
 from console.model.observation import Observation
 from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_structure
+
+_PART_NAME = re.compile(r"([^.]+)(?:\.(\d{1,9}))?\.jsonl(?:\.gz)?")
 
 
 class RecordLine(msgspec.Struct):
@@ -103,10 +106,8 @@ def _decode_observation(line: bytes) -> Observation:
 
 FORMAT_VERSION = 1
 PACKED_SUFFIX = ".gz"
-_GZIP_MAGIC = b"\x1f\x8b"
 TIME_DIGITS = 3  # decimal places
 MAX_TIME_S = 1e8  # three years, longer than any session
-ENCODING_BYTES = 400  # leading bytes used to detect UTF-16
 UNPACKED_PIECE_BYTES = 8192
 MAX_SKIPPED = 20  # messages kept about skipped lines
 MAX_UNREADABLE_LINES = 1000  # give up if this many leading lines are all invalid
@@ -206,21 +207,23 @@ def list_parts(first: Path) -> list[Path]:
 
 def list_records(folder: Path) -> list[Path]:
     """Return the first part of each recording in a directory, oldest first."""
-    names = set()
-    for ending in ("", PACKED_SUFFIX):
-        for path in folder.glob(f"*.jsonl{ending}"):
-            names.add(path.name.removesuffix(PACKED_SUFFIX))
-    first_parts = [name for name in sorted(names) if name.count(".") == 1]  # later parts are `NAME.1.jsonl` and so on
-    return [find_file(folder / name) for name in first_parts]
+    return [folder / names[0] for names in group_parts(folder).values()]
+
+
+def group_parts(folder: Path) -> dict[str, list[str]]:
+    """Return the file names of each recording's parts, in order, by its uncompressed name. The oldest comes first."""
+    parts = defaultdict[str, dict[int, str]](dict)
+    for name in sorted(os.listdir(folder)) if folder.is_dir() else ():
+        if match := _PART_NAME.fullmatch(name):
+            parts[f"{match[1]}.jsonl"].setdefault(int(match[2] or 0), name)  # The plain file sorts first.
+    return {name: [each[n] for n in sorted(each)] for name, each in sorted(parts.items()) if 0 in each}
 
 
 def _open_file(path: Path) -> io.BufferedReader:
     if not stat.S_ISREG(path.stat().st_mode):  # reading a device or a pipe could block forever
         raise RecordError(f"{path}: not a file")
     raw = path.open("rb")
-    magic = raw.read(len(_GZIP_MAGIC))
-    raw.seek(0)
-    if magic == _GZIP_MAGIC:
+    if raw.peek().startswith(text_file.GZIP_MARK):
         return io.BufferedReader(_GzipReader(raw))
     return raw
 
@@ -229,10 +232,8 @@ def read_lines(path: Path) -> Iterator[bytes]:
     """Yield the lines of a part, compressed or not. Raises RecordError."""
     try:
         with _open_file(find_file(path)) as stream:
-            encoding = text_file.find_encoding(stream.peek(ENCODING_BYTES)[:ENCODING_BYTES])
-            if encoding.startswith("utf-8"):
-                if encoding == "utf-8-sig":
-                    stream.read(len(codecs.BOM_UTF8))
+            encoding = json.detect_encoding(stream.peek())
+            if encoding == "utf-8":
                 while line := stream.readline(caps.RECORD_LINE.most_bytes):
                     yield line
                 return

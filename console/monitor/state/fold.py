@@ -39,14 +39,15 @@ from console.model.observation import (
     Reach,
 )
 from console.model.platform import PLATFORM_BY_SOURCE
-from console.model.sql.sql_evidence import INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
+from console.model.sql.app_traffic import APPS_KIND
+from console.model.sql.sql_evidence import GREETINGS_KIND, INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
 from console.monitor.impact.floor import update_outages
 from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
 from . import engine, pd, pd_stores, reads, servers, sql_evidence
-from .client_metrics import application, builtin_load, load_tool, workload
+from .client_metrics import app_traffic, application, builtin_load, load_tool, workload
 from .client_metrics.fallback_throughput import add_check_interval, add_sql_intervals
 from .probes import add_probe_response, drop_old_paths, fold_path
 from .servers import add_store
@@ -218,8 +219,10 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     },
     SQL_MONITOR: {
         PROBE_KIND: sql_evidence.fold_probe,
+        GREETINGS_KIND: sql_evidence.fold_greetings,
         INSPECTION_KIND: sql_evidence.fold_inspection,
         LOGIN_KIND: sql_evidence.fold_login,
+        APPS_KIND: app_traffic.fold_round,
     },
     BUILTIN_LOAD: {"state": builtin_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,

@@ -10,6 +10,7 @@ from console.model.sql.sql_evidence import (
     MAX_PROBLEM_LENGTH,
     MIN_SUSTAINED_SAMPLES,
     SqlEvidence,
+    SqlGreetings,
     SqlInspection,
     SqlMetric,
     SqlProbeRound,
@@ -70,11 +71,15 @@ def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, sql=replace(cluster.sql, rounds=(*cluster.sql.rounds, latest)[-MAX_ROUNDS:]))
 
 
+def fold_greetings(cluster: Cluster, obs: Observation) -> Cluster:
+    greetings = replace(msgspec.convert(obs.data, SqlGreetings), t=obs.t)
+    return replace(cluster, sql=replace(cluster.sql, greetings=greetings))
+
+
 def fold_inspection(cluster: Cluster, obs: Observation) -> Cluster:
     inspection = replace(msgspec.convert(obs.data, SqlInspection), t=obs.t)
-    return replace(
-        cluster, sql=replace(cluster.sql, inspection=inspection), workload=discount_inspection(cluster.workload)
-    )
+    workload = cluster.workload if cluster.apps.is_counted(obs.t) else discount_inspection(cluster.workload)
+    return replace(cluster, sql=replace(cluster.sql, inspection=inspection), workload=workload)
 
 
 def fold_login(cluster: Cluster, obs: Observation) -> Cluster:

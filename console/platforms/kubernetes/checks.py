@@ -102,7 +102,8 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 
     pods = await lab.discover_instances()
     route_checks = await check_routes(lab.pods, pods)
-    if (pd_route := lab.pods.bridge.routes.get(Role.PD.traits.port)) and pd_route.is_forwarded:
+    pd_ports = {lab.pods.find_port(pod.name, Role.PD.traits.port) for pod in pods if pod.role is Role.PD}
+    if any(route.is_forwarded for route in lab.pods.bridge.routes.values() if route.port in pd_ports):
         permissions = tuple(each for each in permissions if each not in PROXY_PERMISSIONS)
         missing = [each for each in missing if each in permissions]
     granted = DoctorCheck(_RBAC_CHECK, ok=True, message=f"all {len(permissions)} required permissions granted")

@@ -107,11 +107,12 @@ class KubeLab(Lab):
         tls = self.pods.bridge.tls
         certificates = [] if tls.context is None else _POD_TLS.split()
         curl = ("kubectl", *context, "-n", self.pods.namespace, "exec", member, "--", "curl", "-sS", *certificates)
-        return PdEndpoint(f"{tls.scheme}://127.0.0.1:{Role.PD.traits.port}", curl)
+        return PdEndpoint(f"{tls.scheme}://127.0.0.1:{self.pods.find_port(member, Role.PD.traits.port)}", curl)
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
+        pod_port = self.pods.find_port(container.name, port)
         try:
-            return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
+            return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", pod_port)
         except PlatformError as error:
             if error.status != HTTPStatus.FORBIDDEN:
                 raise

@@ -151,7 +151,7 @@ class KubePods:
         path = f"{self.path}/{facts.name}"
         ports = {}
         if facts.host:  # an unscheduled pod has no open ports
-            pod_port = find_pod_port(pod, facts.role)
+            pod_port = find_pod_port(pod, facts.role.traits.port)
             for port in list_ports(facts.role):
                 local_port = await self.bridge.open(path, pod_port, facts.addresses, facts.role.traits.path)
                 ports[port] = ("127.0.0.1", local_port)
@@ -188,6 +188,11 @@ class KubePods:
         if uid not in self._manifests:
             raise PlatformError(f"no pod found with UID {uid[:40]}", 404)
         return self._manifests[uid]
+
+    def find_port(self, name: str, default_port: int) -> int:
+        """Return the port that a pod from the last listing uses in place of a default port."""
+        pod = next((each for each in self._manifests.values() if _get_name(each) == name), {})
+        return find_pod_port(pod, default_port)
 
     def find_name(self, uid: str) -> str | None:
         """Return a pod's name from the last listing, or None if the UID is unknown."""

@@ -19,8 +19,17 @@ COMPONENT_LABEL = "app.kubernetes.io/component"
 ZONE_LABEL = "topology.kubernetes.io/zone"  # a node label, which newer API servers copy to pods
 # Chaos Mesh's pod-failure swaps in this image. It starts successfully if the container specifies no command.
 _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
-# etcd and the PD microservices use the same port number as PD.
-_OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
+# These servers may use the same port number or image as PD or TiKV.
+_OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router|tikv-worker)([:@].*)?")
+# TiDB Operator v2 can move any of these ports, and v1 moves TiCDC's. Their names stay the same.
+_NAME_BY_DEFAULT_PORT = {
+    Role.PD.traits.port: "client",
+    Role.STORE.traits.client_port: "client",
+    Role.STORE.traits.port: "status",
+    Role.TIDB.traits.client_port: "mysql-client",
+    Role.TIDB.traits.port: "status",
+    Role.TICDC.traits.port: "ticdc",
+}
 MAX_REASON_LENGTH = 300
 _NORMAL_WAIT_REASONS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
 _QUANTITY_PATTERN = re.compile(r"(\d{1,15}(?:\.\d{1,9})?)([mkMGT]|[KMGT]i)?")
@@ -164,16 +173,19 @@ def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
 
 
 def get_container_name(pod: Mapping[str, Any]) -> str:
+    return str(_read_main_container(pod).get("name", ""))
+
+
+def _read_main_container(pod: Mapping[str, Any]) -> Mapping[str, Any]:
     labels = read_mapping(read_mapping(pod.get("metadata")).get("labels"))
     containers = read_list(read_mapping(pod.get("spec")).get("containers"))
     _, container = _find_main_container(labels, containers)
-    return str(container.get("name", ""))
+    return container
 
 
 def list_writable_mounts(pod: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the main container's `volumeMounts` entries that are not read-only."""
-    containers = [read_mapping(each) for each in read_list(read_mapping(pod.get("spec")).get("containers"))]
-    container = _find_by_name(containers, get_container_name(pod))
+    container = _read_main_container(pod)
     return [mount for mount in map(read_mapping, read_list(container.get("volumeMounts"))) if not mount.get("readOnly")]
 
 
@@ -258,14 +270,12 @@ def _list_addresses(
     return tuple(dict.fromkeys(a for a in all_names if a))
 
 
-def find_pod_port(pod: Mapping[str, Any], role: Role) -> int:
-    """Return the health port inside the pod. TiDB Operator v1 moves TiCDC's port, and names it `ticdc`."""
-    if role is Role.TICDC:
-        for container in read_list(read_mapping(pod.get("spec")).get("containers")):
-            for port in map(read_mapping, read_list(read_mapping(container).get("ports"))):
-                if port.get("name") == role.traits.family:
-                    return parse_int(port.get("containerPort")) or role.traits.port
-    return role.traits.port
+def find_pod_port(pod: Mapping[str, Any], default_port: int) -> int:
+    """Return the port that the pod's server uses in place of a default port."""
+    ports = [read_mapping(each) for each in read_list(_read_main_container(pod).get("ports"))]
+    name = _NAME_BY_DEFAULT_PORT.get(default_port)
+    named_port = parse_int(_find_by_name(ports, name).get("containerPort")) if name else None
+    return named_port or default_port
 
 
 def list_ports(role: Role) -> list[str]:

@@ -71,26 +71,32 @@ def _choose_servers(watch: NetworkWatch) -> list[InstanceFacts]:
     if not any(each.symptom is Symptom.RESENDS or (each.is_strong and each.seen > since) for each in findings):
         return []
     suspects = {finding.component for finding in findings}
-    servers = filter(watch.is_behind_proxy, watch.list_servers())
+    # With `hostNetwork`, the counters include all other traffic of the node.
+    servers = [each for each in watch.list_servers() if each.network_mode != "host" and watch.is_behind_proxy(each)]
     return sorted(servers, key=lambda server: server.service not in suspects)[:MAX_PODS]
 
 
 def attribute_loss(samples: Sequence[Mapping[str, Counters]]) -> dict[str, int]:
-    """Return each server's latest retransmissions, or 0 unless it has retransmitted a larger share than all others."""
+    """Return the latest retransmissions of the server that stands out, and 0 for those that lose no packets.
+
+    If several servers retransmit and none stands out, any of them may be lossy. They are omitted, which means unknown.
+    """
     series_by_name = {name: _list_since_restart(samples, name) for name in samples[-1]}
     series_by_name = {name: series for name, series in series_by_name.items() if series[-1].sent > series[0].sent}
     shares = {
         name: (series[-1].retransmitted - series[0].retransmitted) / (series[-1].sent - series[0].sent)
         for name, series in series_by_name.items()
     }
-    lost_packets = {}
-    for name, series in series_by_name.items():
+    suspects = {
+        name: series
+        for name, series in series_by_name.items()
+        if shares[name] >= MIN_LOST_SHARE and series[-1].fast_retransmitted > series[0].fast_retransmitted
+    }
+    for name, series in suspects.items():
         other_shares = [share for other, share in shares.items() if other != name]
-        stands_out = bool(other_shares) and shares[name] >= max(MIN_LOST_SHARE, MIN_LEAD * max(other_shares))
-        is_connected = series[-1].fast_retransmitted > series[0].fast_retransmitted
-        latest_count = max(0, series[-1].retransmitted - series[-2].retransmitted)
-        lost_packets[name] = latest_count if stands_out and is_connected else 0
-    return lost_packets
+        if other_shares and shares[name] >= MIN_LEAD * max(other_shares):
+            return dict.fromkeys(shares, 0) | {name: max(0, series[-1].retransmitted - series[-2].retransmitted)}
+    return {name: 0 for name in shares if name not in suspects}
 
 
 def _list_since_restart(samples: Sequence[Mapping[str, Counters]], name: str) -> list[Counters]:

@@ -39,6 +39,7 @@ class SqlTool:
             inspection = cluster.sql.inspection
             if inspection is None or (age_s := cluster.t - inspection.t) >= INSPECTION_PERIOD_S:
                 inspection = await self._inspect()
+                inspection = self._get_cluster().sql.inspection or inspection  # A demo masks the names in this one.
                 age_s = 0.0
         lines = (f"inspected {age_s:.0f}s ago", *describe_inspection(inspection, MAX_ITEMS // 2))
         return "\n".join(clean_line(line, 300) for line in lines)

@@ -16,6 +16,7 @@ from console.model.incidents.incident import DetectionSource, Finding
 from console.model.injections.fault_record import FaultRecord
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultType, Symptom
+from console.monitor.impact.app_text import MAX_NAMED_APPS, list_stalled, list_unaffected
 from console.monitor.impact.fault_outcome import name_side_effect
 from console.monitor.impact.impact_text import format_length
 from console.monitor.impact.thresholds import RECOVERED_SHARE
@@ -61,8 +62,11 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
     diagnosis = record.model_diagnosis or record.diagnosis
     if record.diagnosed is not None and diagnosis is not None and not record.is_misdiagnosed:
         yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.place}")
-    for period in record.impact.periods:
-        yield from _list_impact_events(period, record)
+    impact = record.impact
+    if not (impact.source is Source.TIDB and list_stalled(impact) and list_unaffected(impact)):  # not all clients
+        for period in impact.periods:
+            yield from _list_impact_events(period, record)
+    yield from _list_app_events(record)
     if record.cluster_recovered is not None:
         yield TimelineEvent(record.cluster_recovered, "console", "cluster recovered; app still down", "warn")
     for each in record.side_effects:
@@ -103,7 +107,8 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
     if findings and not is_reported_by_platform and detected_at != record.pd_noticed:
         first = _find_nearest(findings, detected_at)
         is_client_impact = first.source is DetectionSource.WORKLOAD and bool(record.impact.periods)
-        text = "client impact detected" if is_client_impact else first.text
+        names_app = first.symptom is Symptom.APP_DOWN and bool(list_stalled(record.impact))
+        text = "client impact detected" if is_client_impact and not names_app else first.text
         yield TimelineEvent(detected_at, FINDING_SOURCE, text, "bad")
     if pd_findings and record.pd_noticed is not None:
         pd_finding = _find_nearest(pd_findings, record.pd_noticed)
@@ -147,6 +152,20 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
     has_ended = not period.is_ongoing and not period.is_end_unknown
     if has_ended and not _turns_into_throughput_loss(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good", key=f"{key}/end")
+
+
+def _list_app_events(record: FaultRecord) -> Iterator[TimelineEvent]:
+    """Yield the start and end of each stall of the worst affected SQL apps."""
+    for name, app in list(list_stalled(record.impact).items())[:MAX_NAMED_APPS]:
+        for number, stall in enumerate(app.select(ImpactType.STALLED)):
+            key = f"{record.key}/sql-app/{name}/{number}"
+            start, end = (
+                ("stalled", "resumed after {}") if stall.tried is None else ("down", "back after {} of downtime")
+            )
+            yield TimelineEvent(stall.began, "clients", f"{name} {start}", "bad", key=f"{key}/start")
+            if not stall.is_ongoing and not stall.is_end_unknown:
+                text = f"{name} {end.format(format_length(stall))}"
+                yield TimelineEvent(stall.ended, "clients", text, "good", key=f"{key}/end")
 
 
 def _describe_detection_delay(period: ImpactPeriod, record: FaultRecord) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import HIDDEN_NAME
+from console.model.impact_periods import ImpactType
 from console.model.incidents.correct_diagnosis import find_answer_word, is_correct_diagnosis
 from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.incidents.incident import DetectionSource
@@ -15,6 +16,7 @@ from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.diagnose.signatures import load_signatures
+from console.monitor.impact.app_text import list_stalled
 from console.session.diagnosis.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
 from console.util.structs import replace
@@ -187,6 +189,8 @@ def add_healthy_time(record: FaultRecord) -> FaultRecord:
         elif not record.impact.is_end_unknown:
             ends.append(record.clients_recovered)
         ends += [period.ended for period in record.impact.periods]
+    for app in list_stalled(record.impact).values():
+        ends += [None if stall.is_ongoing else stall.ended for stall in app.select(ImpactType.STALLED)]
     known_ends = [t for t in ends if t is not None]
     has_recovered = bool(record.incidents) and len(known_ends) == len(ends)
     return replace(record, healthy=max(known_ends) if has_recovered else None)

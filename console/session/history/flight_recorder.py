@@ -1,4 +1,4 @@
-"""Manages session recordings: file naming, write errors, compression and retention."""
+"""Manages session recordings: file naming, write errors and compression."""
 
 from __future__ import annotations
 
@@ -11,50 +11,25 @@ import re
 import shutil
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from console.model.observation import LAB, Observation
-from console.monitor.observe.record import PACKED_SUFFIX, RecordWriter, find_file, list_parts, list_records
-from console.settings import RecordSettings
+from console.monitor.observe.record import PACKED_SUFFIX, RecordWriter, find_file, group_parts
 from console.storage.folder import is_in_use
 from console.util.data_folder import make_private_folder
 
+from .retention import EXPIRES_FIELD, measure_parts
+
 LOG = logging.getLogger(__name__)
-DAY_S = 86_400.0
 FRESH_S = 600.0  # a recording that changed this recently is not compressed
 COMPRESSION_LEVEL = 4
 FLUSH_PERIOD_S = 1.0
 MAX_NAME_LENGTH = 80  # maximum length of the project name in a file name
 START_DELAY_S = 5.0  # avoid competing with session startup for CPU
 _UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # project names come from untrusted labels
-
-
-def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
-    """Delete recordings that exceed the count, age or size limits, oldest first, with all their parts.
-
-    A recording that is still being written is locked and is kept. On file systems without locks, nothing is deleted.
-
-    Args:
-        needed: The file names of the recordings that a ticket, run or report refers to. These are also kept.
-    """
-    kept_bytes = 0
-    # Visit the newest first. The recording that is about to start has rank 1.
-    for recency_rank, first_part in enumerate(reversed(list_records(folder)), 2):
-        parts = list_parts(first_part)
-        size, modified_at = _measure(parts)
-        kept_bytes += size
-        exceeds_count = settings.keep is not None and recency_rank > settings.keep
-        exceeds_age = time.time() - modified_at > settings.days * DAY_S
-        exceeds_size = kept_bytes > settings.total_megabytes * 1_000_000
-        exceeds_limit = exceeds_count or exceeds_age or exceeds_size
-        is_needed = first_part.name.removesuffix(PACKED_SUFFIX) in needed
-        if exceeds_limit and not is_needed and not is_in_use(first_part):
-            kept_bytes -= size
-            for part in parts:
-                part.unlink(missing_ok=True)
 
 
 def lock_record(path: Path) -> int:
@@ -70,11 +45,11 @@ def lock_record(path: Path) -> int:
 
 def compress_ended_records(folder: Path) -> None:
     """Compress finished recordings. Recent ones are skipped, because the user may still be working with them."""
-    for first in list_records(folder):
-        parts = list_parts(first)
-        if time.time() - _measure(parts)[1] > FRESH_S and not is_in_use(first):
-            for part in (p for p in parts if p.suffix != PACKED_SUFFIX):
-                if (lock := compress_part(part)) is not None:
+    for names in group_parts(folder).values():
+        plain = [name for name in names if not name.endswith(PACKED_SUFFIX)]
+        if plain and time.time() - measure_parts(folder, names)[1] > FRESH_S and not is_in_use(folder / names[0]):
+            for name in plain:
+                if (lock := compress_part(folder / name)) is not None:
                     os.close(lock)
 
 
@@ -112,12 +87,6 @@ def compress_part(part: Path) -> int | None:
     return descriptor
 
 
-def _measure(parts: list[Path]) -> tuple[int, float]:
-    """Return a recording's size in bytes and its last modification time, ignoring deleted parts."""
-    file_stats = [p.stat() for p in parts if p.exists()]
-    return sum(s.st_size for s in file_stats), max((s.st_mtime for s in file_stats), default=0.0)
-
-
 class Recording:
     """Writes observations to a recording. A write error stops the recording and is reported once, but is not fatal."""
 
@@ -125,7 +94,7 @@ class Recording:
         make_private_folder(folder)
         stamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
         self.path = _find_free_path(folder, f"{stamp}-{_UNSAFE_CHARACTERS.sub('_', name)[:MAX_NAME_LENGTH]}")
-        header = {**header, "dense": True, "ticks": True}
+        header = {EXPIRES_FIELD: True, **header, "dense": True, "ticks": True}
         self._writer: RecordWriter | None = RecordWriter(self.path, header, max_bytes=megabytes * 1_000_000)
         self._lock = lock_record(self.path)  # prevents other consoles from deleting it
         self._writer.closed_part = lambda part: _start_thread(partial(self._compress_part, part))

@@ -14,7 +14,7 @@ from console.model.session.session_api import TrialsApi, UnavailableError
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit
-from console.storage.audit_log.audit_rows import find_related, format_brief, format_details, parse_data
+from console.storage.audit_log.audit_rows import find_row, format_brief, format_details, list_related, parse_data
 from console.util.formatting import format_utc_second, pluralize
 from console.util.safe_output import clean_line, clean_lines
 
@@ -88,17 +88,15 @@ class AuditReader:
         if self._db is None:
             return (self._why_none,)
         try:
-            rows = await audit.read_rows(self._db)
+            row = await find_row(self._db, seq)
+            related_rows = [] if row is None else await list_related(self._db, row)
         except StorageError as error:
             return (str(error),)
-        matching_rows = [row for row in rows if row.seq == seq]
-        if not matching_rows:
+        if row is None:
             return ("this row no longer exists",)
-        row = matching_rows[0]
 
         head = f"{format_utc_second(row.at_wall)}Z  {row.action}  by {row.actor}"
         lines = [head, *format_details(row).split("\n")]
-        related_rows = find_related(row, rows)
         if related_rows:
             lines += ["", "rows of the same request:"]
         for other in related_rows:

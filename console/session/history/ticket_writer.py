@@ -34,6 +34,7 @@ from console.model.session.session_events import (
 from console.model.vocabulary import Symptom
 from console.monitor.detect.crashes import list_incident_crashes
 from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.app_text import format_apps, list_affected, list_down
 from console.monitor.impact.impact_text import summarize_impact
 from console.session.resources import SessionResources
 from console.storage import Database, StorageError, tickets
@@ -63,6 +64,7 @@ class _WrittenState(Struct, frozen=True):
     finding_count: int
     severity: str
     fault: str
+    apps: str  # the SQL apps that have been down
     has_incident_ended: bool  # the cluster and its clients had recovered
     has_cause_ended: bool
     is_impact_ongoing: bool  # high latency can outlast the incident
@@ -250,9 +252,10 @@ class TicketWriter:
             finding_count=len(incident.findings),
             severity=diagnosis.severity,
             fault=diagnosis.fault,
+            apps=_name_apps(diagnosed),
             has_incident_ended=incident.ended is not None,
             has_cause_ended=diagnosis.is_over,
-            is_impact_ongoing=any(period.is_ongoing for period in diagnosed.impact.periods),
+            is_impact_ongoing=any(period.is_ongoing for period in diagnosed.impact.all_periods),
             final_narrative="" if incident.ended is None else diagnosis.narrative,
         )
 
@@ -274,7 +277,7 @@ class TicketWriter:
             began_wall=self._to_wall_time(incident.began),
             now_wall=self._resources.clock.wall(),
             evidence=_list_evidence(incident, self._resources.pipeline.cluster),
-            diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
+            diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis, _name_apps(diagnosed)),
             record=record_path,
             ticket=previous_ticket_id,
             is_located=bool(incident.components),
@@ -292,7 +295,7 @@ class TicketWriter:
 
     def _describe_end(self, diagnosed: DiagnosedIncident, ended: float) -> str:
         impact = diagnosed.impact
-        words = summarize_impact(impact) if impact.periods else ""
+        words = summarize_impact(impact) if impact.periods or list_affected(impact) else ""
         return format_end(ended - diagnosed.incident.began, impact.missed_operations, words)
 
     async def _end_merged(self) -> None:
@@ -331,7 +334,7 @@ class TicketWriter:
             # Skip automatic rule-based diagnoses. A requested one has a note.
             is_automatic = answer.author == RULES_AUTHOR and not answer.note
             if answer.incident in self._written and answer.diagnosis is not None and not is_automatic:
-                data = _build_diagnosis_data(answer.author, answer.diagnosis)
+                data = _build_diagnosis_data(answer.author, answer.diagnosis, self._written[answer.incident].apps)
                 await tickets.record_diagnosis(db, self._written[answer.incident].ticket_id, answer.author, data)
                 self._answered_incidents.add(answer.incident)
             self._answers.remove(answer)
@@ -431,7 +434,11 @@ def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     return lines
 
 
-def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, object]:
+def _name_apps(diagnosed: DiagnosedIncident) -> str:
+    return format_apps(sorted(list_down(diagnosed.impact)))
+
+
+def _build_diagnosis_data(author: str, diagnosis: Diagnosis, apps: str) -> Mapping[str, object]:
     return {
         "author": author,
         "fault": str(diagnosis.fault),
@@ -441,6 +448,7 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
         "narrative": clean_line(diagnosis.narrative, 600),
         "action": clean_line(diagnosis.action, 300),
         "cause_over": diagnosis.is_over,
+        **({"apps": apps} if apps else {}),
     }
 
 

@@ -60,6 +60,8 @@ def _read_incident(ticket: Ticket, home: Path) -> IncidentReport:
 
     if not ticket.record:
         raise NotRecordedError("no recording is available")
+    if ticket.is_record_expired:
+        raise NotRecordedError("its recording has expired, or was deleted")
     try:
         record = read_record(find_moved(ticket.record, home))
     except (RecordError, OSError) as error:

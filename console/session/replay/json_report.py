@@ -39,6 +39,8 @@ def build_report(
         "throughput": _summarize_throughput(pipeline.cluster.workload),
         "periods": [period.to_data() for period in pipeline.measure_impact().periods],
     }
+    if apps := pipeline.measure_impact().apps:
+        report["apps"] = {name: {"periods": [each.to_data() for each in app.periods]} for name, app in apps.items()}
     if record.bad_lines:
         report["skipped_lines"] = record.bad_lines
     failed_sources = [
@@ -56,6 +58,7 @@ def build_report(
 def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
     incident = diagnosed.incident
     diagnosis = diagnosed.diagnosis
+    apps = {name: app.to_data() for name, app in diagnosed.impact.apps.items()}
     return {
         "fault": diagnosis.fault,
         "component": diagnosis.component,
@@ -72,6 +75,7 @@ def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
         "stalled_s": diagnosis.stalled_s,
         "slow_tail_s": None if diagnosis.stalled_s is None else round(diagnosed.impact.slow_tail_s, 1),
         "periods": [period.to_data() for period in diagnosed.impact.periods],
+        **({"apps": apps} if apps else {}),
         "narrative": diagnosis.narrative,
         "action": diagnosis.action,
     }

@@ -6,7 +6,7 @@ import asyncio
 import bisect
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import cast
 
@@ -156,9 +156,9 @@ class ReplaySession(ShownSession):
             self._timeline.add_event(at, "console", clean_line(reason, 300), "bad")
             self._add_frame(at)
 
-    async def evaluate(self) -> None:
-        """Build all frames without playing them, for `read_view`."""
-        await self._build_frames()
+    async def evaluate(self, on_progress: Callable[[float], None] = lambda _: None) -> None:
+        """Build all frames without playing them, for `read_view`. `on_progress` receives the recording's time."""
+        await self._build_frames(on_progress)
         self._playing = True
 
     def read_view(self, t: float) -> View:
@@ -168,7 +168,7 @@ class ReplaySession(ShownSession):
 
     # -- frames -----------------------------------------------------------------------------------------------------
 
-    async def _build_frames(self) -> None:
+    async def _build_frames(self, on_progress: Callable[[float], None] = lambda _: None) -> None:
         """Evaluate the whole recording, yielding to the event loop regularly."""
         for obs in self._record.observations:
             if obs.src != LAB:
@@ -177,6 +177,7 @@ class ReplaySession(ShownSession):
                 if not self._record.has_ticks:
                     has_changed = await self._advance_to(obs.t)
                 self._add_observation(obs, has_changed)
+            on_progress(obs.t)
             await self._yield_to_loop()
         self._follow_injections(self._record.duration)
         self._add_frame(self._record.duration)

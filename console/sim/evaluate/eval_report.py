@@ -1,6 +1,6 @@
 """Renders evaluation results as Markdown and checks them against thresholds.
 
-The input is the `eval --json` result. Its keys are defined in `figures.py`, where the `...Figures` types hold the
+The input is the `dev eval --json` result. Its keys are defined in `figures.py`, where the `...Figures` types hold the
 metrics, and a "flight" is one simulated run.
 """
 

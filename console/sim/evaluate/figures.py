@@ -1,4 +1,4 @@
-"""The schema of the `eval --json` output. Ratios are None if there are no samples."""
+"""The schema of the `dev eval --json` output. Ratios are None if there are no samples."""
 
 from __future__ import annotations
 

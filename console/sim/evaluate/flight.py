@@ -7,6 +7,7 @@ from random import Random
 
 from msgspec import Struct
 
+from console.model.incidents.diagnosis import Diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
@@ -17,6 +18,7 @@ from console.sim.physics.world import World
 from .baselines import BASELINE_BY_NAME, BaselineGuess, SimpleMethod
 from .engine_view import find_load_service
 from .eval_case import SEVERITY_BY_NAME, EvalCase
+from .matching import EARLY_S, Ranking, ScoredIncident
 from .simulated_observer import SimObserver
 from .staged_changes import Undo
 from .staged_faults import ACT_BY_NAME, choose_targets
@@ -27,32 +29,12 @@ AFTER_REVERT_S = 30.0
 DATA_PLANE_MODE = "data-plane"  # diagnoses without the platform's events and statistics
 DETECTION_MODES = ("host-aware", DATA_PLANE_MODE)
 STALL_S = {"mild": 2.0, "full": 6.0}  # duration of an observer stall, by severity
-MAX_EARLY_S = 0.5  # an incident opened more than this before the injection is a false alarm
-
-Ranking = tuple[tuple[str, str, float], ...]  # (fault, component, confidence) for each hypothesis, best first
-
-
-class FlightIncident(Struct, frozen=True):
-    """An incident and its diagnosis, with times relative to the injection."""
-
-    opened: float
-    began: float
-    ended: float | None
-    detected: dict[str, float]  # detection time by source
-    severity: str
-    ranked: Ranking
-    restarted_components: str = ""  # comma-separated: those restarted so far, if this is part of a rolling restart
-
-    @property
-    def alarm(self) -> bool:
-        """Whether the incident's severity is above `info`."""
-        return self.severity != "info"
 
 
 class ModeResult(Struct, frozen=True):
-    """The incidents found in one detection mode."""
+    """The incidents found in one detection mode, with times relative to the injection."""
 
-    incidents: tuple[FlightIncident, ...]
+    incidents: tuple[ScoredIncident, ...]
     live_ranked: Ranking = ()  # top hypotheses just before the revert
 
 
@@ -154,7 +136,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         incidents = tuple(
             _build_incident(diagnosed, fault_t)
             for diagnosed in pipeline.diagnosed
-            if not is_pd_slow_store_eviction(diagnosed, flight.world)
+            if not is_pd_slow_store_eviction(diagnosed.diagnosis, flight.world)
         )
         results_by_mode[mode] = ModeResult(incidents, live_rankings[mode])
     return FlightResult(
@@ -167,19 +149,18 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     )
 
 
-def is_pd_slow_store_eviction(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
+def is_pd_slow_store_eviction(diagnosis: Diagnosis | ScoredIncident, world: World) -> bool:
     """Return whether the incident correctly reports PD's own eviction of a slow store, which was not injected."""
     evicted_store = world.stores.get(world.pd.schedule.slow_hold.store or 0)
     if evicted_store is None:
         return False
-    diagnosis = diagnosed_incident.diagnosis
     return diagnosis.fault == FaultType.EVICTION and diagnosis.component == evicted_store.name
 
 
 def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> DiagnosedIncident | None:
     """Return the first incident that opened at or after the injection."""
     for diagnosed in pipeline.diagnosed:
-        if diagnosed.incident.opened >= fault_t - MAX_EARLY_S:
+        if diagnosed.incident.opened >= fault_t - EARLY_S:
             return diagnosed
     return None
 
@@ -200,19 +181,17 @@ def _list_hypotheses(diagnosed_incident: DiagnosedIncident) -> Ranking:
     return tuple((h.fault, h.component, h.confidence) for h in diagnosed_incident.diagnosis.hypotheses)
 
 
-def _build_incident(diagnosed_incident: DiagnosedIncident, fault_t: float) -> FlightIncident:
+def _build_incident(diagnosed_incident: DiagnosedIncident, fault_t: float) -> ScoredIncident:
     incident = diagnosed_incident.incident
     ended = None if incident.ended is None else round(incident.ended - fault_t, 2)
     detected = {source: round(t - fault_t, 2) for source, t in incident.find_detection_times().items()}
-    restarted = ""
-    if incident.restarted_before:
-        restarted = ",".join(sorted((*incident.restarted_before, *incident.components)))
-    return FlightIncident(
+    restarted = (*incident.restarted_before, *incident.components) if incident.restarted_before else ()
+    return ScoredIncident(
         opened=round(incident.opened - fault_t, 2),
         began=round(incident.began - fault_t, 2),
         ended=ended,
         detected=detected,
         severity=diagnosed_incident.diagnosis.severity,
         ranked=_list_hypotheses(diagnosed_incident),
-        restarted_components=restarted,
+        restarted=frozenset(restarted),
     )

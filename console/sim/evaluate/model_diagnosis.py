@@ -11,7 +11,8 @@ from console.monitor.diagnose.llm.message import DiagnosisAnswer, DiagnosisError
 from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.util.structs import replace
 
-from .flight import FlightResult, ModeResult, Ranking
+from .flight import FlightResult, ModeResult
+from .matching import Ranking
 
 MODEL_MODE = "data-plane, model"
 

@@ -19,7 +19,8 @@ from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.fault_types import FAULTS
+from console.model.incidents.correct_diagnosis import is_usually_invisible
 from console.model.vocabulary import FaultType
 from console.monitor.observe.record_truth import RecordedInjection
 from console.util.input import caps, text_file, toml_text
@@ -31,31 +32,15 @@ from .figures import (
     RecordShares,
     RecordsResult,
 )
+from .matching import LATE_S, ExpectedFault, ScoredIncident, find_match, rank_by_diagnosis
 
 EXPECTATION_FILE = "expected.toml"
-# An incident matches a fault from EARLY_S before the fault starts until LATE_S after it ends.
-EARLY_S = 0.5
-LATE_S = 10.0
 # Points for the correct component, the correct fault type, or the correct type in second place. The maximum is 1.
 COMPONENT_POINTS = 0.4
 FAULT_POINTS = 0.6
 SECOND_FAULT_POINTS = 0.4
 PASS_SCORE = 0.8  # minimum passing score
 CONFIDENT_FROM = 0.7  # a false incident costs 1 point above this confidence, and 0.5 otherwise
-# Hard failures stop, freeze or fully disconnect a process. All other faults count as gray failures.
-HARD_FAULTS = frozenset(
-    (
-        FaultType.KILL,
-        FaultType.STOP,
-        FaultType.PAUSE,
-        FaultType.RESTART,
-        FaultType.CRASH_LOOP,
-        FaultType.MEMORY,
-        FaultType.PARTITION,
-        FaultType.QUORUM_LOSS,
-        FaultType.CLIENT_PAUSED,
-    )
-)
 
 
 class ExpectationError(Exception):
@@ -65,8 +50,6 @@ class ExpectationError(Exception):
 class ReportedIncident(TypedDict):
     """The fields of a `replay --json` incident that are scored."""
 
-    fault: str
-    component: str  # comma-separated if there are several
     began_s: float
     over_s: float | None
     detected_s: dict[str, float]  # by source
@@ -74,33 +57,6 @@ class ReportedIncident(TypedDict):
     severity: str
     hypotheses: list[dict[str, Any]]  # best first
     restarted_before: NotRequired[list[str]]  # the earlier components of a rolling restart
-
-
-class ExpectedFault(Struct, frozen=True):
-    """A fault that occurred during a recording.
-
-    Times are in seconds on the recording's clock. If `faults` is empty, any fault type is accepted.
-    """
-
-    faults: tuple[str, ...]
-    component: str  # one name, several separated by commas, `pd` for all of PD, or `cluster`
-    began: float
-    until: float
-    why: str = "optional in expected.toml"  # why the fault is not scored
-
-    @property
-    def is_hard_failure(self) -> bool:
-        """Whether the fault stops, freezes or disconnects a component."""
-        return any(f in HARD_FAULTS for f in self.faults)
-
-    def can_have_caused(self, incident: ReportedIncident) -> bool:
-        """Return whether the fault could have caused the incident.
-
-        The incident must be detected after the fault starts, and must begin during the fault or shortly after it. An
-        incident's start time is only an estimate, accurate to half a heartbeat period.
-        """
-        detected_s = _get_detection_time(incident)
-        return self.began - EARLY_S <= float(detected_s) and float(incident["began_s"]) <= self.until + LATE_S
 
 
 class RecordExpectation(Struct, frozen=True):
@@ -113,11 +69,16 @@ class RecordExpectation(Struct, frozen=True):
 
 class FaultScore(Struct, frozen=True):
     expected: ExpectedFault
-    diagnosis: str  # fault, component and confidence of the best diagnosis; empty if none
-    component_top1: bool  # the top hypothesis has the correct component
-    fault_top1: bool  # the top hypothesis has the correct fault type
-    fault_top2: bool  # the fault type is in the top two hypotheses
-    detect_s: float | None
+    diagnosis: str = ""  # fault, component and confidence of the best diagnosis; empty if none
+    component_top1: bool = False  # the top hypothesis has the correct component
+    fault_top1: bool = False  # the top hypothesis has the correct fault type
+    fault_top2: bool = False  # the fault type is in the top two hypotheses
+    detect_s: float | None = None
+
+    @property
+    def is_hard_failure(self) -> bool:
+        """Whether the fault stops, freezes or disconnects a component."""
+        return any(fault in FAULTS and FAULTS[fault].is_hard_failure for fault in self.expected.faults)
 
     @property
     def points(self) -> float:
@@ -134,22 +95,13 @@ class RecordScore(Struct, frozen=True):
     name: str
     seconds: float
     fault_scores: tuple[FaultScore, ...]
-    false_incidents: tuple[ReportedIncident, ...]  # incidents above `info` that match no expected fault
+    false_incidents: tuple[ScoredIncident, ...]  # incidents above `info` that match no expected fault
     excluded: tuple[ExpectedFault, ...] = ()
 
     @property
     def penalty(self) -> float:
         """The points deducted for false incidents."""
-        return sum(_get_penalty(incident) for incident in self.false_incidents)
-
-
-def _get_penalty(false_incident: ReportedIncident) -> float:
-    return 1.0 if false_incident["confidence"] > CONFIDENT_FROM else 0.5
-
-
-def _get_detection_time(incident: ReportedIncident) -> float:
-    """Return when the first source detected the incident, or its start time if no source is listed."""
-    return min(incident["detected_s"].values(), default=incident["began_s"])
+        return sum(1.0 if incident.confidence > CONFIDENT_FROM else 0.5 for incident in self.false_incidents)
 
 
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
@@ -233,17 +185,17 @@ def _matches_injection(expected: ExpectedFault, injected: ExpectedFault) -> bool
 
 
 def score_record(
-    name: str, seconds: float, expectation: RecordExpectation, incidents: Sequence[ReportedIncident]
+    name: str, seconds: float, expectation: RecordExpectation, reported: Sequence[ReportedIncident]
 ) -> RecordScore:
     """Score a recording's `replay --json` incidents against its expected faults.
 
     An incident that diagnoses one fault correctly cannot also be matched to a later fault.
     """
-    incidents = [_apply_top_hypothesis(incident) for incident in incidents]
+    incidents = [_build_incident(incident) for incident in reported]
     fault_scores = []
     unmatched = list(incidents)
     for expected_fault in expectation.must:
-        best = _find_best_incident(expected_fault, unmatched)
+        best = find_match(_accept_rolling_restart(expected_fault), unmatched, rank_by_diagnosis)
         fault_score = _score_fault(expected_fault, best)
         fault_scores.append(fault_score)
         if fault_score.component_top1 and fault_score.fault_top1:
@@ -252,7 +204,7 @@ def score_record(
     known_faults = (*expectation.must, *expectation.may)
     false_incidents = []
     for incident in incidents:
-        if incident["severity"] != "info" and not any(_explains_incident(fault, incident) for fault in known_faults):
+        if incident.alarm and not any(_explains_incident(fault, incident) for fault in known_faults):
             false_incidents.append(incident)
 
     optional_faults = [fault for fault in expectation.may if fault.faults]
@@ -261,81 +213,51 @@ def score_record(
     )
 
 
-def _apply_top_hypothesis(incident: ReportedIncident) -> ReportedIncident:
+def _build_incident(reported: ReportedIncident) -> ScoredIncident:
     """Score the ranking, as for simulations, even if low confidence made the reported diagnosis `unknown`."""
-    best = incident["hypotheses"][0]
-    return {**incident, "fault": best["fault"], "component": best["component"]}
+    ranked = tuple((each["fault"], each["component"], reported["confidence"]) for each in reported["hypotheses"])
+    earlier = reported.get("restarted_before", ())
+    return ScoredIncident(
+        opened=min(reported["detected_s"].values(), default=reported["began_s"]),
+        began=reported["began_s"],
+        ended=reported["over_s"],
+        detected=reported["detected_s"],
+        severity=reported["severity"],
+        ranked=ranked,
+        restarted=frozenset((*earlier, ranked[0][1]) if earlier else ()),
+    )
 
 
-def _explains_incident(expected_fault: ExpectedFault, incident: ReportedIncident) -> bool:
+def _explains_incident(expected_fault: ExpectedFault, incident: ScoredIncident) -> bool:
     """Return whether the fault explains the incident by time and component. `cluster` matches any component.
 
     A side effect on another component that is reported as a separate fault counts as a false incident.
     """
-    diagnosed = set(str(incident["component"]).split(","))
+    diagnosed = set(incident.component.split(","))
     expected = set(expected_fault.component.split(","))
     is_cluster_wide = diagnosed == {"cluster"} or expected == {"cluster"}
     matches_component = is_cluster_wide or bool(diagnosed & expected)
     return expected_fault.can_have_caused(incident) and matches_component
 
 
-def _find_best_incident(
-    expected_fault: ExpectedFault, incidents: Sequence[ReportedIncident]
-) -> ReportedIncident | None:
-    """Return the best match: prefer the correct component, then the correct fault type, then the earliest start."""
-
-    def rank(incident: ReportedIncident) -> tuple[bool, bool, float]:
-        return (
-            _is_correct_component(expected_fault, incident),
-            _is_correct_fault(expected_fault, incident["fault"]),
-            -incident["began_s"],
-        )
-
-    candidates = (incident for incident in incidents if expected_fault.can_have_caused(incident))
-    return max(candidates, key=rank, default=None)
+def _accept_rolling_restart(expected: ExpectedFault) -> ExpectedFault:
+    """Treat a planned operation on several components as a rolling restart."""
+    is_rolling_restart = FaultType.PLANNED in expected.faults and "," in expected.component
+    return replace(expected, faults=(*expected.faults, FaultType.ROLLING_RESTART)) if is_rolling_restart else expected
 
 
-def _score_fault(expected_fault: ExpectedFault, incident: ReportedIncident | None) -> FaultScore:
+def _score_fault(expected_fault: ExpectedFault, incident: ScoredIncident | None) -> FaultScore:
     if incident is None:
-        return FaultScore(
-            expected=expected_fault,
-            diagnosis="",
-            component_top1=False,
-            fault_top1=False,
-            fault_top2=False,
-            detect_s=None,
-        )
-    detected_s = _get_detection_time(incident)
-    top_two_faults = [hypothesis["fault"] for hypothesis in incident["hypotheses"][:2]]
+        return FaultScore(expected_fault)
+    accepted = _accept_rolling_restart(expected_fault)
     return FaultScore(
         expected=expected_fault,
-        diagnosis=f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})",
-        component_top1=_is_correct_component(expected_fault, incident),
-        fault_top1=_is_correct_fault(expected_fault, incident["fault"]),
-        fault_top2=any(_is_correct_fault(expected_fault, fault) for fault in top_two_faults),
-        detect_s=round(max(0.0, detected_s - expected_fault.began), 2),
+        diagnosis=str(incident),
+        component_top1=accepted.accepts_component(incident),
+        fault_top1=accepted.accepts_fault(incident.fault),
+        fault_top2=any(accepted.accepts_fault(fault) for fault, _, _ in incident.ranked[:2]),
+        detect_s=round(max(0.0, incident.opened - expected_fault.began), 2),
     )
-
-
-def _is_correct_component(expected_fault: ExpectedFault, incident: ReportedIncident) -> bool:
-    """Return whether the incident names the expected component.
-
-    A rolling restart has several targets, and the incident for the last one lists the earlier ones.
-    """
-    restarted = {incident["component"], *incident.get("restarted_before", ())}
-    if incident["component"] == expected_fault.component:
-        return True
-    return len(restarted) > 1 and set(expected_fault.component.split(",")) <= restarted
-
-
-def _is_correct_fault(expected_fault: ExpectedFault, fault: str) -> bool:
-    accepted = expected_fault.faults
-    if not accepted:
-        return True
-    is_rolling_restart = FaultType.PLANNED in accepted and "," in expected_fault.component
-    if is_rolling_restart:
-        accepted = (*accepted, FaultType.ROLLING_RESTART)
-    return any(is_correct_diagnosis(fault, accepted_fault) for accepted_fault in accepted)
 
 
 def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
@@ -344,7 +266,7 @@ def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
     `score` is the points earned minus the false-incident penalties, as a fraction of the maximum. It is never negative.
     """
     fault_scores: list[FaultScore] = []
-    false_incidents: list[ReportedIncident] = []
+    false_incidents: list[ScoredIncident] = []
     excluded_by_reason = Counter[str]()
     for record in records:
         fault_scores += record.fault_scores
@@ -355,9 +277,9 @@ def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
     points = sum(fault_score.points for fault_score in fault_scores) - sum(record.penalty for record in records)
     score = points / len(fault_scores) if fault_scores else 1.0 + points  # without faults, only the penalties count
     false_per_hour = round(len(false_incidents) / hours, 2) if hours else None
-    hard_failures = [each for each in fault_scores if each.expected.is_hard_failure]
-    gray_failures = [each for each in fault_scores if not each.expected.is_hard_failure]
-    confident_false_count = sum(incident["confidence"] > CONFIDENT_FROM for incident in false_incidents)
+    hard_failures = [each for each in fault_scores if each.is_hard_failure]
+    gray_failures = [each for each in fault_scores if not each.is_hard_failure]
+    confident_false_count = sum(incident.confidence > CONFIDENT_FROM for incident in false_incidents)
     return {
         "score": round(max(0.0, score), 3),
         "hours": round(hours, 2),
@@ -404,12 +326,12 @@ def to_json(record: RecordScore) -> dict[str, Any]:
     ]
     false_incidents = [
         {
-            "fault": incident["fault"],
-            "component": incident["component"],
-            "began_s": incident["began_s"],
-            "over_s": incident["over_s"],
-            "confidence": incident["confidence"],
-            "severity": incident["severity"],
+            "fault": incident.fault,
+            "component": incident.component,
+            "began_s": incident.began,
+            "over_s": incident.ended,
+            "confidence": incident.confidence,
+            "severity": incident.severity,
         }
         for incident in record.false_incidents
     ]

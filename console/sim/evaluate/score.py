@@ -13,7 +13,7 @@ from statistics import median
 
 from msgspec import Struct, field
 
-from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.incidents.correct_diagnosis import is_usually_invisible
 from console.model.incidents.incident import DetectionSource
 
 from .calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
@@ -26,9 +26,9 @@ from .figures import (
     SourceFigures,
     TimeFigures,
 )
-from .flight import DATA_PLANE_MODE, MAX_EARLY_S, FlightIncident, FlightResult, Ranking
+from .flight import DATA_PLANE_MODE, FlightResult
+from .matching import ExpectedFault, Ranking, ScoredIncident, find_match, rank_by_alarm
 
-AFTERMATH_S = 10.0  # an alarm up to this long after the revert is still attributed to the fault
 DAY_S = 86_400.0
 RELIABILITY_BINS = 5
 MIN_CALIBRATION_ANSWERS = 20
@@ -37,7 +37,7 @@ MIN_CALIBRATION_ANSWERS = 20
 class FlightScore(Struct, frozen=True):
     """The score of one run in one mode. Times are in seconds since the injection.
 
-    The field names are keys in the `eval --json` output.
+    The field names are keys in the `dev eval --json` output.
     """
 
     name: str
@@ -81,8 +81,9 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     result = flight.results_by_mode[mode]
     accepted_faults = _list_accepted_faults(case, mode)
     accepted_components = _list_accepted_components(flight, result.incidents)
+    expected = ExpectedFault(accepted_faults, flight.target, 0.0, case.lasts_s)
 
-    incident = _find_fault_incident(result.incidents, case.lasts_s) if accepted_faults else None
+    incident = find_match(expected, result.incidents, rank_by_alarm) if accepted_faults else None
     false_alarms = [other for other in result.incidents if other is not incident and other.alarm]
     if incident is not None and case.control and incident.alarm:
         false_alarms.append(incident)
@@ -90,6 +91,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     ranked: Ranking = incident.ranked if incident else ()
     fault, component, confidence = _get_top_hypothesis(ranked)
     live_fault, live_component, _ = _get_top_hypothesis(result.live_ranked)
+    is_live_correct = expected.accepts_fault(live_fault) and live_component in accepted_components
     return FlightScore(
         name=case.name,
         family=case.family,
@@ -105,10 +107,10 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         said=fault,
         said_component=component,
         confidence=confidence,
-        fault_top1=_is_correct_fault(fault, accepted_faults),
-        fault_top3=any(_is_correct_fault(candidate, accepted_faults) for candidate, _, _ in ranked[:3]),
+        fault_top1=bool(ranked) and expected.accepts_fault(fault),
+        fault_top3=any(expected.accepts_fault(candidate) for candidate, _, _ in ranked[:3]),
         component_top1=bool(ranked) and component in accepted_components,
-        live_right=_is_correct_fault(live_fault, accepted_faults) and live_component in accepted_components,
+        live_right=bool(accepted_faults) and is_live_correct,
         false_alarms=len(false_alarms),
         needless=tuple(_describe_false_alarm(alarm) for alarm in false_alarms),
         simulated_s=flight.simulated_s,
@@ -123,19 +125,19 @@ def _list_accepted_faults(case: EvalCase, mode: str) -> tuple[str, ...]:
     return case.faults
 
 
-def _list_accepted_components(flight: FlightResult, incidents: Sequence[FlightIncident]) -> tuple[str, ...]:
+def _list_accepted_components(flight: FlightResult, incidents: Sequence[ScoredIncident]) -> tuple[str, ...]:
     """Return the components that a correct diagnosis may name.
 
     These are the target, and any alternatives that the case allows because no source can identify the target.
     """
     accepted = (flight.target, *flight.case.elsewhere)
-    is_rolling_restart = any(incident.restarted_components == flight.target for incident in incidents)
+    is_rolling_restart = any(",".join(sorted(incident.restarted)) == flight.target for incident in incidents)
     if is_rolling_restart:  # each restarted component has its own incident
         accepted += tuple(flight.target.split(","))
     return accepted
 
 
-def _select_detection_times(incident: FlightIncident, lasts_s: float) -> dict[str, float]:
+def _select_detection_times(incident: ScoredIncident, lasts_s: float) -> dict[str, float]:
     """Return the time to detect, by source.
 
     Sources that reacted only after the revert are omitted, because they detected the recovery rather than the fault.
@@ -143,27 +145,11 @@ def _select_detection_times(incident: FlightIncident, lasts_s: float) -> dict[st
     return {source: t for source, t in incident.detected.items() if t <= lasts_s}
 
 
-def _find_fault_incident(incidents: Sequence[FlightIncident], lasts_s: float) -> FlightIncident | None:
-    """Return the incident that counts as the diagnosis of the injected fault.
-
-    This is the first alarm. An `info` incident (busy host, planned operation) counts only if there was no alarm.
-    """
-    during_fault = [incident for incident in incidents if -MAX_EARLY_S <= incident.opened <= lasts_s + AFTERMATH_S]
-    for incident in during_fault:
-        if incident.alarm:
-            return incident
-    return during_fault[0] if during_fault else None
-
-
 def _get_top_hypothesis(ranked: Ranking) -> tuple[str, str, float]:
     return ranked[0] if ranked else ("", "", 0.0)
 
 
-def _is_correct_fault(answer: str, accepted_words: Iterable[str]) -> bool:
-    return any(is_correct_diagnosis(answer, word) for word in accepted_words)
-
-
-def _describe_false_alarm(incident: FlightIncident) -> str:
+def _describe_false_alarm(incident: ScoredIncident) -> str:
     fault, component, _ = incident.ranked[0] if incident.ranked else ("?", "?", 0.0)
     return f"{incident.opened:+.1f}s {fault} {component}"
 
@@ -363,7 +349,8 @@ def _summarize_baseline(name: str, flights: Sequence[FlightResult]) -> BaselineF
                 false_alarms += 1
             continue
 
-        is_fault_correct = _is_correct_fault(guess.fault, flight.case.faults)
+        expected = ExpectedFault(flight.case.faults, flight.target, 0.0, flight.case.lasts_s)
+        is_fault_correct = expected.accepts_fault(guess.fault)
         is_component_correct = guess.component == flight.target
         fault_results.append(is_fault_correct)
         component_results.append(is_component_correct)

@@ -19,19 +19,18 @@ from msgspec import Struct
 
 from console.model.cluster import TrafficSample
 from console.model.fault_types import LOAD_FAULTS
-from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.monitor.diagnose.rules import SURE_CONFIDENCE
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from console.tikv.names import WHOLE_PD
 
 from .figures import (
     SequenceFigures,
 )
 from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S, is_pd_slow_store_eviction
+from .matching import ExpectedFault, ScoredIncident, find_match, rank_by_onset
 from .simulated_observer import SimObserver
 from .staged_faults import ACT_BY_NAME
 
@@ -44,7 +43,6 @@ SAME_COMPONENT_SHARE = 0.4
 START_S = 2.0  # minimum time between a container start and the next fault
 MAX_START_ERROR_S = 1.0  # onset tolerance for faults that the engine reports
 MAX_POLLED_ERROR_S = 5.5  # onset tolerance for PD settings, which are polled every 5s in a healthy cluster
-MAX_MATCH_ERROR_S = 12.0  # an incident with a larger onset error is not matched to the fault
 IMPACT_THROUGHPUT = 0.8  # client impact threshold, as a fraction of baseline throughput
 IMPACT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latency
 
@@ -74,9 +72,9 @@ class SequenceStep(Struct, frozen=True):
     until: float
 
     @property
-    def fault(self) -> str:
-        """The fault type that a correct diagnosis must name."""
-        return FaultType.KILL if self.act == "crash" else self.act
+    def expected(self) -> ExpectedFault:
+        fault = FaultType.KILL if self.act == "crash" else self.act
+        return ExpectedFault((fault,), self.component, self.began, self.until)
 
     def __str__(self) -> str:
         return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f}s"
@@ -178,13 +176,13 @@ def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
 def run_sequence(seed: int) -> SequenceResult:
     """Run and score one sequence. The result depends only on the seed."""
     steps, run = play_sequence(seed)
-    unmatched = [diagnosed for diagnosed in run.pipeline.diagnosed if not diagnosed.incident.is_transient]
+    unmatched = [_build_incident(each) for each in run.pipeline.diagnosed if not each.incident.is_transient]
     injected = Counter[FaultClass]()
     correct = Counter[FaultClass]()
     mistakes = []
     for step in sorted(steps, key=lambda step: step.act not in _EXPLICIT_ACTS):  # explicit faults are matched first
-        match = _find_matching_incident(unmatched, step)
-        unmatched = [diagnosed for diagnosed in unmatched if diagnosed is not match]
+        match = find_match(step.expected, unmatched, rank_by_onset)
+        unmatched = [incident for incident in unmatched if incident is not match]
 
         fault_class = _classify_fault(step, steps[0].began, run.pipeline.cluster.workload.intervals)
         injected[fault_class] += 1
@@ -194,9 +192,9 @@ def run_sequence(seed: int) -> SequenceResult:
             description = _describe_incident(match) if match else "no incident"
             mistakes.append(f"{step}: {description}")
 
-    unexplained = [diagnosed for diagnosed in unmatched if not is_pd_slow_store_eviction(diagnosed, run.world)]
+    unexplained = [incident for incident in unmatched if not is_pd_slow_store_eviction(incident, run.world)]
     revised = [history for history in run.confident_diagnoses.values() if len(history) > 1]
-    mistakes += [f"without a cause: {_describe_incident(diagnosed)}" for diagnosed in unexplained]
+    mistakes += [f"without a cause: {_describe_incident(incident)}" for incident in unexplained]
     mistakes += [f"confident diagnosis revised: {sorted(map(' '.join, history))}" for history in revised]
     return SequenceResult(
         seed=seed,
@@ -217,36 +215,28 @@ def _classify_fault(step: SequenceStep, first_fault_t: float, intervals: Sequenc
     return FaultClass.GRAY_WITHOUT_IMPACT
 
 
-def _find_matching_incident(incidents: Sequence[DiagnosedIncident], step: SequenceStep) -> DiagnosedIncident | None:
-    """Return an incident that matches the step: one with the correct fault type, or else the closest in time."""
-    candidates = [diagnosed for diagnosed in incidents if _matches_component_and_onset(diagnosed, step)]
-    for diagnosed in candidates:
-        if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
-            return diagnosed
-    return min(candidates, key=lambda diagnosed: abs(diagnosed.incident.began - step.began), default=None)
+def _build_incident(diagnosed: DiagnosedIncident) -> ScoredIncident:
+    """Score the diagnosis that the user sees, which is `unknown` if the top hypothesis has a low confidence."""
+    incident, diagnosis = diagnosed.incident, diagnosed.diagnosis
+    ranked = ((diagnosis.fault, diagnosis.component, diagnosis.confidence),)
+    return ScoredIncident(incident.opened, incident.began, incident.ended, {}, diagnosis.severity, ranked=ranked)
 
 
-def _matches_component_and_onset(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
-    matches_component = diagnosed.diagnosis.component in (step.component, "cluster", WHOLE_PD)
-    return matches_component and abs(diagnosed.incident.began - step.began) <= MAX_MATCH_ERROR_S
-
-
-def _is_diagnosed_correctly(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
+def _is_diagnosed_correctly(incident: ScoredIncident, step: SequenceStep) -> bool:
     """Return whether the diagnosis names the correct fault type.
 
     For a fault that the platform or PD reports directly, the incident's start time must also be accurate.
     """
-    if not is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
+    if not step.expected.accepts_fault(incident.fault):
         return False
     if step.act not in _EXPLICIT_ACTS:
         return True
     max_error_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
-    return abs(diagnosed.incident.began - step.began) <= max_error_s
+    return abs(incident.began - step.began) <= max_error_s
 
 
-def _describe_incident(diagnosed: DiagnosedIncident) -> str:
-    diagnosis = diagnosed.diagnosis
-    return f"{diagnosis.fault} {diagnosis.component} ({diagnosis.confidence:.2f}) from {diagnosed.incident.began:.1f}s"
+def _describe_incident(incident: ScoredIncident) -> str:
+    return f"{incident} from {incident.began:.1f}s"
 
 
 def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[TrafficSample]) -> bool:

@@ -14,6 +14,7 @@ import aiomysql
 
 from console.model.sql.sql_causes import Layer, SqlCause
 from console.sim.physics.sql.layer import BALANCER_HOST
+from console.sim.physics.sql.session import APP_LOGIN
 from console.sim.physics.sql.tables import APP_TABLE
 from console.sim.physics.world import World
 from console.sim.sql_driver import SimulatedConnection, WorldRunner
@@ -55,7 +56,7 @@ class OutsideClient:
         self.lock_s = 0.0
 
     async def connect(self) -> SimulatedConnection:
-        return await SimulatedConnection.open(self.run_in_world, BALANCER_HOST)
+        return await SimulatedConnection.open(self.run_in_world, BALANCER_HOST, APP_LOGIN)
 
     async def _keep_connected(self) -> None:
         while True:

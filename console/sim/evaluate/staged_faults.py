@@ -1,15 +1,17 @@
-"""Injects faults directly into a simulated world for evaluation.
+"""Injects faults directly into a simulated world, for evaluation, demos and the promise checks.
 
 Each fault function (an `Act`) takes the world, the targets and a severity (0.5 is mild, 1 is full), and returns an undo
 function. It uses the same fault helper arguments or engine calls as the real fault type. To add a fault, write its
-function and register it in `ACT_BY_NAME`.
+function and register it in `STAGED_FAULTS`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from random import Random
+
+from msgspec import Struct
 
 from console.model.component import natural_sort_key
 from console.model.vocabulary import FaultType
@@ -18,22 +20,19 @@ from console.sim.physics.engine.calls import SIGKILL_EXIT_CODE
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.panics import SYNC_ERROR, panic
-from console.sim.physics.pd.member import PdMember
-from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 
+from .helper_fault import HelperFault
 from .staged_changes import (
     Act,
     Undo,
-    UnstageableError,
     add_moderate_load,
     add_placement_conflict,
     build_destructive_act,
     build_load_act,
     build_start,
     combine_undos,
-    discard_result,
     evict_leaders,
     fill_disk,
     leave_as_it_is,
@@ -48,7 +47,6 @@ from .staged_changes import (
     transfer_pd_leader,
 )
 
-HELPER_HOLD_S = "600"
 SHORT_LOG_ENTRIES = 20
 STOP_TIMEOUT_S = 30.0
 
@@ -194,85 +192,8 @@ def disconnect_networks(world: World, targets: Sequence[SimContainer], _severity
     return undo
 
 
-def _hold_fault(world: World, target: SimContainer, args: Sequence[str]) -> Undo:
-    """Apply a fault by running `chx hold` in the target's namespace."""
-    result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *args])
-    if result.code or result.on_finish is None:
-        raise UnstageableError(result.err.strip() or "the helper rejected the fault")
-    finish = result.on_finish
-    return lambda: discard_result(finish())
-
-
-def _build_helper_act(build_args: Callable[[World, SimContainer, float], Sequence[str]]) -> Act:
-    """Return a fault function that runs the fault helper on each target, with the arguments from `build_args`."""
-
-    def act(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-        undos = [_hold_fault(world, target, build_args(world, target, severity)) for target in targets]
-        return combine_undos(undos)
-
-    return act
-
-
-def _build_graded_act(*, full: str, mild: str) -> Act:
-    """Return a fault function that runs the fault helper with one of two command lines, depending on the severity."""
-
-    def build_args(_world: World, _target: SimContainer, severity: float) -> list[str]:
-        command_line = full if severity >= 1 else mild
-        return command_line.split()
-
-    return _build_helper_act(build_args)
-
-
-def _build_reorder_args(_world: World, _target: SimContainer, severity: float) -> list[str]:
-    return ["netem", "delay", f"{20 * severity:g}ms", "reorder", "25%"]
-
-
-def _build_single_peer_drop_args(world: World, target: SimContainer, _severity: float) -> list[str]:
-    peer_addresses = _list_addresses(world, partial(_is_other_peer, target))
-    return ["drop", "both", peer_addresses.split(",")[0]]
-
-
-def _list_addresses(world: World, is_selected: Callable[[SimContainer], bool]) -> str:
-    addresses = sorted({c.address for c in world.engine.containers.values() if c.address and is_selected(c)})
-    if not addresses:
-        raise UnstageableError("there is no other container to isolate it from")
-    return ",".join(addresses)
-
-
-def _is_pd_member(_target: SimContainer, other_container: SimContainer) -> bool:
-    return isinstance(other_container.process, PdMember)
-
-
-def _is_other_peer(target: SimContainer, other_container: SimContainer) -> bool:
-    return type(other_container.process) is type(target.process) and other_container is not target
-
-
-def _build_isolation(sides: str, is_isolated_from: Callable[[SimContainer, SimContainer], bool]) -> Act:
-    def build_args(world: World, target: SimContainer, _severity: float) -> list[str]:
-        return ["drop", sides, _list_addresses(world, partial(is_isolated_from, target))]
-
-    return _build_helper_act(build_args)
-
-
-def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Partition the targets from the load generator, or from the TiDB servers."""
-    clients = (world.load, *world.sql.servers.values())
-    undos = []
-    for target in targets:
-        client_addresses = _list_addresses(world, lambda container: container.process in clients)
-        undos.append(_hold_fault(world, target, ["drop", "both", client_addresses]))
-    return combine_undos(undos)
-
-
-def block_one_direction(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-    """Drop incoming packets from the target's peers. The mild variant drops outgoing packets instead."""
-    side = "in" if severity >= 1 else "out"
-    return _build_isolation(side, _is_other_peer)(world, targets, severity)
-
-
-def block_dns(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Block DNS lookups from the targets. Open connections are not affected."""
-    return combine_undos([_hold_fault(world, t, ["dns"]) for t in targets])
+def reorder_packets(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
+    return HelperFault(f"netem delay {20 * severity:g}ms reorder 25%")(world, targets, severity)
 
 
 def hang_disk(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
@@ -306,55 +227,75 @@ def do_nothing(_world: World, _targets: Sequence[SimContainer], _severity: float
     return leave_as_it_is
 
 
-ACT_BY_NAME: dict[str, Act] = {
-    FaultType.KILL: kill,
-    "crash": crash,
-    FaultType.LONG_ABSENCE: kill_with_short_logs,
-    FaultType.STOP: stop,
-    FaultType.PAUSE: pause,
-    FaultType.RESTART: restart,
-    FaultType.CRASH_LOOP: crash_loop,
-    FaultType.QUORUM_LOSS: pause,  # the targets are a majority
-    FaultType.CLIENT_PAUSED: pause,
-    FaultType.ROLLING_RESTART: restart_in_turn,
-    "rolling": restart_in_turn,
-    FaultType.PARTITION: disconnect_networks,
-    "cut": _build_helper_act(lambda _world, _target, _severity: ["drop", "both", "all"]),
-    FaultType.ISOLATE_PD: _build_isolation("both", _is_pd_member),
-    FaultType.ISOLATE_PEERS: _build_isolation("both", _is_other_peer),
-    FaultType.ISOLATE_CLIENTS: isolate_clients,
-    FaultType.CUT_BETWEEN: _build_helper_act(_build_single_peer_drop_args),
-    FaultType.ONE_WAY: block_one_direction,
-    FaultType.LOSS: _build_graded_act(full="loss both 30", mild="loss both 10"),
-    FaultType.LATENCY: _build_graded_act(full="netem delay 50ms 5ms", mild="netem delay 15ms 2ms"),
-    FaultType.CORRUPT: _build_graded_act(full="netem corrupt 20%", mild="netem corrupt 10%"),
-    FaultType.DUPLICATE: _build_graded_act(full="netem duplicate 20%", mild="netem duplicate 10%"),
-    FaultType.REORDER: _build_helper_act(_build_reorder_args),
-    FaultType.BANDWIDTH: _build_graded_act(full="rate 256", mild="rate 512"),
-    FaultType.FLAPPING: _build_graded_act(full="flap 4 6", mild="flap 6 6"),
-    FaultType.DNS: block_dns,
-    FaultType.CPU: limit_cpu,
-    FaultType.CPU_STRESS: _build_graded_act(full="burn 4", mild="burn 2"),
-    FaultType.MEMORY: limit_memory,
-    FaultType.DISK_SLOW: slow_disk,
-    FaultType.DISK_FULL: fill_disk,
-    "memory-tight": limit_memory_tightly,
-    FaultType.DISK_HANG: hang_disk,
-    FaultType.DISK_ERROR: fail_syncs,
-    FaultType.LEADER_TRANSFER: transfer_pd_leader,
-    FaultType.EVICTION: evict_leaders,
-    FaultType.SCHEDULING_STOPPED: stop_scheduling,
-    FaultType.STORE_LIMIT: limit_store_moves,
-    FaultType.PLACEMENT_CONFLICT: add_placement_conflict,
-    FaultType.DUPLICATE_STORE: do_nothing,  # PD rejects the duplicate before it has any effect
-    FaultType.CORRUPT_RECORD: do_nothing,  # only the client that wrote the record reads it
-    FaultType.LYING_DISK: lose_synced_writes,
-    FaultType.SNAPSHOTS_FULL: build_destructive_act(fill_snapshot_folder),
-    FaultType.DAMAGED_FILE: build_destructive_act(damage_raft_log),
-    FaultType.CLOCK_SKEW: skew_clock,
-    FaultType.OVERLOAD: build_load_act(128, hot=False),
-    FaultType.HOT_KEYS: build_load_act(64, hot=True),
-    "load-step": add_moderate_load,
-    "sham": add_harmless_rules,
-    "nothing": do_nothing,
+class StagedFault(Struct, frozen=True):
+    """How the simulator injects a fault. `make simulate` injects every fault that has an `effect`."""
+
+    act: Act
+    effect: str = ""  # what happens to the target: exit, freeze, cut, disk, slow network or cpu
+    variants: tuple[str, ...] = ("",)  # the parameters that `make simulate` chooses from, such as `percent=5`
+
+
+# Adding or reordering rows that have an effect changes the plans that `make simulate` generates from its seeds.
+STAGED_FAULTS: dict[str, StagedFault] = {
+    FaultType.KILL: StagedFault(kill, "exit"),
+    FaultType.PAUSE: StagedFault(pause, "freeze"),
+    FaultType.STOP: StagedFault(stop, "exit"),
+    FaultType.RESTART: StagedFault(restart, "exit"),
+    FaultType.CRASH_LOOP: StagedFault(crash_loop, "exit"),
+    FaultType.PARTITION: StagedFault(disconnect_networks, "cut"),
+    FaultType.ISOLATE_PEERS: StagedFault(HelperFault("drop both {peers}"), "cut"),
+    FaultType.ONE_WAY: StagedFault(HelperFault("drop {side} {peers}", {"side": "in"}, {"side": "out"}), "cut"),
+    FaultType.FLAPPING: StagedFault(
+        HelperFault("flap {on:g} {off:g}", {"on": 4, "off": 6}, {"on": 6, "off": 6}), "cut"
+    ),
+    FaultType.DISK_HANG: StagedFault(hang_disk, "disk"),
+    FaultType.LOSS: StagedFault(
+        HelperFault("loss both {percent:g}", {"percent": 30}, {"percent": 10}),
+        "slow network",
+        variants=("percent=5", "percent=30"),
+    ),
+    FaultType.LATENCY: StagedFault(
+        HelperFault("netem delay {delay:g}ms {jitter:g}ms", {"delay": 50, "jitter": 5}, {"delay": 15, "jitter": 2}),
+        "slow network",
+        variants=("delay=50",),
+    ),
+    FaultType.CPU: StagedFault(limit_cpu, "cpu"),
+    "crash": StagedFault(crash),
+    FaultType.LONG_ABSENCE: StagedFault(kill_with_short_logs),
+    FaultType.QUORUM_LOSS: StagedFault(pause),  # the targets are a majority
+    FaultType.CLIENT_PAUSED: StagedFault(pause),
+    FaultType.ROLLING_RESTART: StagedFault(restart_in_turn),
+    "rolling": StagedFault(restart_in_turn),
+    "cut": StagedFault(HelperFault("drop both all")),
+    FaultType.ISOLATE_PD: StagedFault(HelperFault("drop both {pd}")),
+    FaultType.ISOLATE_CLIENTS: StagedFault(HelperFault("drop both {clients}")),
+    FaultType.CUT_BETWEEN: StagedFault(HelperFault("drop both {first_peer}")),
+    FaultType.CORRUPT: StagedFault(HelperFault("netem corrupt {percent:g}%", {"percent": 20}, {"percent": 10})),
+    FaultType.DUPLICATE: StagedFault(HelperFault("netem duplicate {percent:g}%", {"percent": 20}, {"percent": 10})),
+    FaultType.REORDER: StagedFault(reorder_packets),
+    FaultType.BANDWIDTH: StagedFault(HelperFault("rate {rate:g}", {"rate": 256}, {"rate": 512})),
+    FaultType.DNS: StagedFault(HelperFault("dns")),  # open connections are not affected
+    FaultType.CPU_STRESS: StagedFault(HelperFault("burn {workers:g}", {"workers": 4}, {"workers": 2})),
+    FaultType.MEMORY: StagedFault(limit_memory),
+    FaultType.DISK_SLOW: StagedFault(slow_disk),
+    FaultType.DISK_FULL: StagedFault(fill_disk),
+    "memory-tight": StagedFault(limit_memory_tightly),
+    FaultType.DISK_ERROR: StagedFault(fail_syncs),
+    FaultType.LEADER_TRANSFER: StagedFault(transfer_pd_leader),
+    FaultType.EVICTION: StagedFault(evict_leaders),
+    FaultType.SCHEDULING_STOPPED: StagedFault(stop_scheduling),
+    FaultType.STORE_LIMIT: StagedFault(limit_store_moves),
+    FaultType.PLACEMENT_CONFLICT: StagedFault(add_placement_conflict),
+    FaultType.DUPLICATE_STORE: StagedFault(do_nothing),  # PD rejects the duplicate before it has any effect
+    FaultType.CORRUPT_RECORD: StagedFault(do_nothing),  # only the client that wrote the record reads it
+    FaultType.LYING_DISK: StagedFault(lose_synced_writes),
+    FaultType.SNAPSHOTS_FULL: StagedFault(build_destructive_act(fill_snapshot_folder)),
+    FaultType.DAMAGED_FILE: StagedFault(build_destructive_act(damage_raft_log)),
+    FaultType.CLOCK_SKEW: StagedFault(skew_clock),
+    FaultType.OVERLOAD: StagedFault(build_load_act(128, hot=False)),
+    FaultType.HOT_KEYS: StagedFault(build_load_act(64, hot=True)),
+    "load-step": StagedFault(add_moderate_load),
+    "sham": StagedFault(add_harmless_rules),
+    "nothing": StagedFault(do_nothing),
 }
+ACT_BY_NAME = {name: fault.act for name, fault in STAGED_FAULTS.items()}

@@ -218,7 +218,7 @@ IMAGE_SPECS = (
     ("pingcap/tikv:v8.5.5", 612_000_000, ("/tikv-server",)),
     ("pingcap/go-ycsb:latest", 97_000_000, ("/go-ycsb",)),
     ("busybox:1", 4_000_000, ()),
-    ("chaos-console/nettools:1", 21_000_000, ("/usr/local/bin/chx",)),
+    ("chaos-console/nettools:2", 21_000_000, ("/usr/local/bin/chx",)),
 )
 TIDB_IMAGE_SPEC = ("pingcap/tidb:v8.5.5", 330_000_000, ("/tidb-server",))
 FIRST_REGION_ID = 1000  # as in tests/records/pd-api-samples

@@ -35,8 +35,8 @@ PROBE_USER_AGENT = "chaos-console-probe"
 SIMULATED_PATH_HEADER = "X-Simulated-Path"  # read by `monitor/observe/tcp_info.py`
 SUBNET_TRIES = 40
 PUBLISHED_HOST = "127.0.0.1"
-# `allow_files_for` budgets 4 files per store. Serving one takes 12: four ports, each with two sockets and a connection.
-FILE_BUDGET_FACTOR = 3
+# `allow_files_for` budgets 4 files per store. A simulated one takes about 48, with both ends of its connections.
+FILE_BUDGET_FACTOR = 16
 LOG = logging.getLogger("console.sim.wire")
 
 

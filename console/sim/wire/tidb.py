@@ -53,6 +53,7 @@ class TidbStatusPort:
         page.add_sample("tidb_executor_statement_total", sets, {"type": "Set"})
         page.add_sample("tidb_server_query_total", failed, {"result": "Error", "type": "Query"})
         page.add_sample("tidb_server_query_total", counters.statements - failed, {"result": "OK", "type": "Query"})
+        page.add_sample("tidb_server_handshake_error_total", counters.failed_logins)
         page.add_sample("tidb_server_tokens", counters.in_flight)
         page.add_sample("tidb_server_connections", counters.count_connections())
         page.add_sample("resource_manager_client_request_success_sum", counters.throttled_s, {"name": "default"})

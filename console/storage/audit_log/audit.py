@@ -13,10 +13,11 @@ import getpass
 import hashlib
 import json
 import logging
+import math
 import os
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from functools import cache
 from sqlite3 import Connection
 from typing import Any
@@ -32,6 +33,7 @@ from console.util.safe_output import clean_structure
 from .audit_anchor import GENESIS_HASH, KEY_FILE, Anchor, AnchorError, Anchors, AuditKey, is_same_log
 
 LOG = logging.getLogger(__name__)
+PAGE_ROWS = 1000  # rows that a scan of the whole log holds in memory
 _RENUMBER_OFFSET = 1 << 40  # larger than any row number
 
 
@@ -156,7 +158,7 @@ async def read_rows(db: Database, limit: int | None = None) -> list[AuditRow]:
     return [AuditRow(*r) for r in rows]
 
 
-async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
+async def read_rows_after(db: Database, seq: float, limit: int) -> list[AuditRow]:
     """Return up to `limit` rows after `seq`, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT seq, at_wall, actor, action, data, previous, hash FROM audit WHERE seq > ? ORDER BY seq LIMIT ?",
@@ -165,59 +167,75 @@ async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
     return [AuditRow(*r) for r in rows]
 
 
+async def iterate_pages(db: Database) -> AsyncIterator[list[AuditRow]]:
+    """Yield the whole log in pages, oldest first. Raises StorageError."""
+    seq = -math.inf
+    while rows := await read_rows_after(db, seq, PAGE_ROWS):
+        seq = rows[-1].seq
+        yield rows
+
+
 async def verify(db: Database) -> AuditCheck:
     """Verify that the log is intact and was sealed with this data directory's key.
 
     Problems are reported in the result rather than raised.
     """
     anchors = Anchors(db.path.parent)
-    try:
-        rows = await read_rows(db)
-    except StorageError as error:
-        return AuditCheck(0, f"failed to read the log: {str(error).rpartition(': ')[2]}")
+    key = problem = None
+    has_key_error = False
     try:
         key = await asyncio.to_thread(anchors.read_key)
-        if key is None:
-            is_intact_without_key = not anchors.exist and _check_chain(rows, None) is None
-            problem = (
-                None if is_intact_without_key else f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
-            )
-            return AuditCheck(len(rows), problem, len(rows))
-        problem = _check_chain(rows, key) or await asyncio.to_thread(_check_anchors, rows, anchors, key)
     except AnchorError as error:
-        return AuditCheck(len(rows), str(error))
-    return AuditCheck(len(rows), problem, min(key.rows_before, len(rows)))
+        problem, has_key_error = str(error), True
+    hashes: list[str] = []
+    try:
+        async for rows in iterate_pages(db):
+            problem = problem or _check_chain(rows, key, hashes)
+            hashes += (str(row.hash) for row in rows)
+    except StorageError as error:
+        return AuditCheck(0, f"failed to read the log: {str(error).rpartition(': ')[2]}")
+    count = len(hashes)
+    if has_key_error:
+        return AuditCheck(count, problem)
+    try:
+        if key is None:
+            if anchors.exist or problem:
+                problem = f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
+            return AuditCheck(count, problem, count)
+        problem = problem or await asyncio.to_thread(_check_anchors, hashes, anchors, key)
+    except AnchorError as error:
+        return AuditCheck(count, str(error))
+    return AuditCheck(count, problem, min(key.rows_before, count))
 
 
-def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str | None:
-    """Describe the first mismatch between the rows and the anchors, or return None."""
+def _check_anchors(hashes: list[str], anchors: Anchors, key: AuditKey) -> str | None:
+    """Describe the first mismatch between the hashes of all rows and the anchors, or return None."""
     head = anchors.read_head(key)
-    hashes = [str(r.hash) for r in rows]
-    if head is None and len(rows) > key.rows_before:
+    if head is None and len(hashes) > key.rows_before:
         return "audit.head is missing, so the expected row count is unknown"
     stored_anchors = anchors.read_anchors(key)
     all_anchors = [head, *stored_anchors] if head else stored_anchors
     for anchor in all_anchors:
-        if anchor.count > len(rows):
-            missing = anchor.count - len(rows)
+        if anchor.count > len(hashes):
+            missing = anchor.count - len(hashes)
             truncation = "the last one is missing" if missing == 1 else f"the last {missing} are missing"
-            message = "the database was deleted or replaced" if not rows else truncation
-            return f"expected {anchor.count} rows, found {len(rows)}: {message}"
+            message = "the database was deleted or replaced" if not hashes else truncation
+            return f"expected {anchor.count} rows, found {len(hashes)}: {message}"
         if not is_same_log(anchor, hashes):
             return f"row {anchor.count} does not match the original: the log was replaced"
     return None
 
 
-def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
-    """Describe the first row that breaks the hash chain, or return None.
+def _check_chain(rows: list[AuditRow], key: AuditKey | None, earlier_hashes: list[str]) -> str | None:
+    """Describe the first row of a page that breaks the hash chain, or return None.
 
     Sealed rows are checked with the key, and unsealed rows without it. After `accept_loss`, the rows that predate the
     new key are known to be damaged, so only their numbering is checked.
     """
-    unsealed_rows = len(rows) if key is None else key.rows_before
+    unsealed_rows = math.inf if key is None else key.rows_before
     accepted_rows = key.rows_before if key is not None and key.accepted_reason else 0
-    previous = GENESIS_HASH
-    for number, row in enumerate(rows, 1):
+    previous = earlier_hashes[-1] if earlier_hashes else GENESIS_HASH
+    for number, row in enumerate(rows, len(earlier_hashes) + 1):
         if row.seq != number:
             return f"row {number} is missing (the next one is {row.seq})"
         if number <= accepted_rows:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from itertools import starmap
 from typing import Any, NamedTuple
 
 from msgspec import Struct
@@ -113,10 +113,27 @@ def format_details(row: AuditRow) -> str:
     return json.dumps(clean_structure(parse_data(row)), indent=2, ensure_ascii=False)
 
 
-def find_related(row: AuditRow, rows: Iterable[AuditRow]) -> list[AuditRow]:
-    """Return the other rows that share a correlation ID, injection ID or run ID with this row."""
+async def list_action_rows(db: Database, action: str, limit: int = -1, *, text: str = "") -> list[AuditRow]:
+    """Return the latest rows of an action whose data contains `text`, oldest first. Raises StorageError."""
+    sql = "SELECT * FROM audit WHERE action = ? AND instr(data, ?) ORDER BY seq DESC LIMIT ?"
+    return [AuditRow(*row) for row in reversed(await db.fetch_rows(sql, (action, text, limit)))]
+
+
+async def find_row(db: Database, seq: int) -> AuditRow | None:
+    """Return the row with this number, or None. Raises StorageError."""
+    rows = await audit.read_rows_after(db, seq - 1.0, 1)  # A float cannot overflow SQLite's integers.
+    return rows[0] if rows and rows[0].seq == seq else None
+
+
+async def list_related(db: Database, row: AuditRow) -> list[AuditRow]:
+    """Return the other rows that share a correlation ID, injection ID or run ID with this row. Raises StorageError."""
     names = _list_ids(row)
-    return [r for r in rows if r.seq != row.seq and _list_ids(r) & names]
+    spellings = {json.dumps(name, ensure_ascii=is_ascii)[1:-1] for name in names for is_ascii in (True, False)}
+    candidates = await db.fetch_rows(
+        "SELECT DISTINCT audit.* FROM json_each(?) CROSS JOIN audit WHERE instr(data, value) AND seq != ? ORDER BY seq",
+        (json.dumps(sorted(spellings)), row.seq),
+    )
+    return [other for other in starmap(AuditRow, candidates) if _list_ids(other) & names]
 
 
 def _list_ids(row: AuditRow) -> set[str]:

@@ -17,11 +17,19 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
+from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import format_source
 from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.incident import DetectionSource
 from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
+from console.monitor.impact.app_text import (
+    MAX_NAMED_APPS,
+    is_outage,
+    list_affected,
+    list_instead_of_totals,
+    list_stalled,
+)
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT
@@ -37,6 +45,7 @@ from .server_usage import Servers, draw_usage, measure_servers, summarize_usage
 from .shown_diagnosis import find_shown_run, has_later_impact
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
+APP_NAME_WIDTH = 11  # With ` stalled`, it fits below a figure.
 MIN_TIMINGS_WIDTH = 28
 IDLE_TEXT = "no server metrics"
 TITLE_WIDTH = 29  # Space for the pane title in the border.
@@ -57,6 +66,7 @@ _CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown
     ImpactType.HIGH_LATENCY: "high latency",
     ImpactType.NO_TRAFFIC: "no traffic",
 }
+_EFFECT_BY_IMPACT_TYPE = {ImpactType.STALLED: "stalled", ImpactType.FAILING: "failing"}  # of one SQL app
 
 
 class Timing(NamedTuple):
@@ -118,8 +128,10 @@ def describe_detection(record: FaultRecord, now: float) -> Figure:
 
 
 def describe_client_impact(record: FaultRecord) -> Figure:
-    """Return the duration of the most severe client impact."""
+    """Return the duration of the most severe client impact, which may be that of one SQL app."""
     impact = record.impact
+    if (name := _choose_shown_app(record)) is not None:
+        return _describe_app_impact(name, impact.apps[name])
     for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
         period = impact.find_longest(impact_type)
         if period is not None:
@@ -132,6 +144,39 @@ def describe_client_impact(record: FaultRecord) -> Figure:
     if not impact.is_complete:
         return Figure(UNKNOWN_FIGURE, "not measured", "dim")
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
+
+
+def _choose_shown_app(record: FaultRecord) -> str | None:
+    """Return the worst affected app, unless the totals show as much."""
+    impact = record.impact
+    stalled_count = len(list_stalled(impact))
+    if impact.periods and (not stalled_count or (impact.stalled_s and stalled_count > 1)):
+        return None
+    return next(iter(list_instead_of_totals(impact)), None)
+
+
+def _describe_app_impact(name: str, app: ImpactSummary) -> Figure:
+    period = next(filter(None, map(app.find_longest, _CAPTION_BY_IMPACT_TYPE)))
+    effect = "down" if is_outage(app) else _EFFECT_BY_IMPACT_TYPE.get(period.type, "slowed")
+    return Figure(f"{period.seconds:.0f}", f"{clip(name, APP_NAME_WIDTH)} {effect}", choose_impact_tone(app))
+
+
+def _list_other_stalls(record: FaultRecord) -> list[Line]:
+    """Return the stall of each app that the client impact figure does not name, longest first."""
+    shown = _choose_shown_app(record)
+    figures = (_describe_app_impact(name, app) for name, app in list_stalled(record.impact).items() if name != shown)
+    return [line((f"{figure.caption} {figure.digits}s", figure.style)) for figure in figures]
+
+
+def _join_other_stalls(record: FaultRecord, columns: int) -> Line:
+    """Join as many stalls as fit on one line, and count the rest."""
+    stalls = _list_other_stalls(record)
+    for count in range(len(stalls), 0, -1):
+        rest = line((f" +{len(stalls) - count}", "dim")) if count < len(stalls) else EMPTY_LINE
+        joined = line(*join_parts(stalls[:count], sys.maxsize), *rest)
+        if measure_width(joined) <= columns:
+            return joined
+    return EMPTY_LINE
 
 
 def _is_rejection(record: FaultRecord) -> bool:
@@ -221,7 +266,7 @@ def compare_with_pd(record: FaultRecord) -> Span:
 
 
 def _describe_impact_in_words(record: FaultRecord) -> Line:
-    if not record.impact.periods:
+    if not record.impact.periods and not list_affected(record.impact):
         return EMPTY_LINE
     figure = describe_client_impact(record)
     return line((f"{figure.caption} {figure.digits}s", figure.style))
@@ -293,13 +338,14 @@ class DetectionTimer(Pane):
     def _draw_with_timings_below(self, record: FaultRecord, columns: int) -> list[Line]:
         return [
             *self._draw_both_figures(record, columns // 2),
-            line(compare_with_pd(record)),
+            _join_other_stalls(record, columns) or line(compare_with_pd(record)),
             _join_timings(self._rank_known_timings(record), columns),
         ]
 
     def _draw_with_timings_beside(self, record: FaultRecord, columns: int) -> list[Line]:
         left_width = 2 * FIGURE_WIDTH
-        left_lines = [*self._draw_both_figures(record, FIGURE_WIDTH), EMPTY_LINE, line(compare_with_pd(record))]
+        stalls = _join_other_stalls(record, left_width - 1)
+        left_lines = [*self._draw_both_figures(record, FIGURE_WIDTH), stalls, line(compare_with_pd(record))]
 
         timings = self._list_bar_timings(record)
         right_lines = [self._draw_timing(timing, record, columns - left_width) for timing in timings]
@@ -377,18 +423,18 @@ class DetectionTimer(Pane):
     def _list_parts(self, record: FaultRecord) -> list[Line]:
         """Return the parts of a fault's one-line text summary."""
         title = line((record.title, "act"))
-        impact = _describe_impact_in_words(record)
+        impact = [_describe_impact_in_words(record), *_list_other_stalls(record)[: MAX_NAMED_APPS - 1]]
         if not record.injection and not record.before:
-            return [title, line((NOT_INJECTED, "dim")), impact, line(compare_with_pd(record))]
+            return [title, line((NOT_INJECTED, "dim")), *impact, line(compare_with_pd(record))]
         if record.detected is not None and not record.before:
             detection_line = line(
                 ("detected in ", "dim"), (f"{format_detection_time(record, self.view.now)}s", "strong")
             )
-            return [detection_line, impact, line(compare_with_pd(record)), title]
+            return [detection_line, *impact, line(compare_with_pd(record)), title]
         waited_text = ""
         if record.running and not record.before:
             waited_text = f" ({format_duration(self.view.now - record.began)})"
-        return [line(compare_with_pd(record), (waited_text, "dim")), impact, title]
+        return [line(compare_with_pd(record), (waited_text, "dim")), *impact, title]
 
     def build_status(self) -> Line:
         records = list_shown_records(self.view)

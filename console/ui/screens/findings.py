@@ -34,7 +34,7 @@ def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: 
     rows += _build_labelled_lines("diagnosis", ticket.narrative, columns)
     rows += _build_labelled_lines("injected", ticket.injection, columns)
     rows += _build_labelled_lines("run", ticket.run, columns)
-    rows += _build_labelled_lines("record", ticket.record, columns)
+    rows += _build_labelled_lines("record", ticket.describe_record(), columns)
     # An end is stored after it is confirmed, so it can follow a newer entry.
     for entry in sorted(entries, key=lambda entry: entry.at_wall):
         text = f"{entry.text or '—'}  ({entry.who})"

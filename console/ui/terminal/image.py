@@ -70,6 +70,8 @@ class TerminalImage:
             row = self._rows.setdefault(y, [])
             if len(row) < right:
                 row.extend([_UNKNOWN_CELL] * (right - len(row)))
+            if row[x:right] == new_cells:
+                continue
             for start, end in _find_differences(row[x:right], new_cells):
                 output.append(f"\x1b[{y + 1};{x + start + 1}H")  # Move the cursor. Positions start at 1.
                 output.extend(self._encode_cells(new_cells[start:end]))

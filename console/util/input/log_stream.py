@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import json
 import re
 import zlib
 from collections.abc import Iterator
@@ -10,20 +11,10 @@ from itertools import chain
 from typing import BinaryIO
 
 from . import caps
-from .text_file import GZIP_MARK, find_encoding
+from .text_file import GZIP_MARK, NOT_TEXT_MESSAGE
 
 BLOCK_BYTES = 256_000
-MAX_CONTROL_SHARE = 0.05  # maximum fraction of control bytes in text; random data has twice as many
-_CONTROL_BYTES = bytes((*range(1, 8), *range(14, 27), *range(28, 32)))
-_OTHER_FORMATS = (  # the description, the magic bytes as a pattern, and a command that extracts the text
-    ("compressed by xz", rb"\xfd7zXZ", "xzcat FILE"),
-    ("compressed by bzip2", rb"BZh\d1AY", "bzcat FILE"),
-    ("compressed by zstd", rb"\x28\xb5\x2f\xfd", "zstdcat FILE"),
-    ("compressed by lz4", rb"\x04\x22\x4d\x18", "lz4cat FILE"),
-    ("a zip archive", rb"PK\x03\x04", "unzip -p FILE"),
-    ("a tar archive", rb"(?s).{257}ustar[\x00 ]", "tar -xOf FILE"),
-    ("a systemd journal", rb"LPKSHHRH", "journalctl --file FILE"),
-)
+_NOT_TEXT = re.compile("[\0-\x08\N{REPLACEMENT CHARACTER}]")
 
 
 class LogStream:
@@ -64,18 +55,13 @@ class LogStream:
             first = next(pieces, b"")
             if not first and self.gaps:
                 raise ValueError("invalid gzip data")
-        for name, mark, command in _OTHER_FORMATS:
-            if re.match(mark, first):
-                raise ValueError(f"the file is {name}; use `{command} | chaos-console ask --mode logs -`")
-        encoding = "utf-8" if first.startswith(bytes(4)) else find_encoding(first[: len(first) // 2 * 2])
-        if encoding == "utf-8":
-            if len(first) - len(first.translate(None, _CONTROL_BYTES)) > MAX_CONTROL_SHARE * len(first):
-                raise ValueError("not a text file: it contains control bytes")
-            yield from chain([first], pieces)
-            return
-        decoder = codecs.getincrementaldecoder(encoding)(errors="replace")
-        for piece in chain([first], pieces):
-            yield decoder.decode(piece).encode()
+        # Rotation with `copytruncate` leaves NUL bytes at the start, which would look like UTF-32.
+        encoding = "utf-8" if first.startswith(bytes(4)) else json.detect_encoding(first)
+        # Only the first line must be valid, so that a few damaged bytes do not make a whole log unreadable.
+        first_line, _, _ = first.decode(encoding, "replace").strip("\0\r\n").partition("\n")
+        if _NOT_TEXT.search(first_line):
+            raise ValueError(NOT_TEXT_MESSAGE)
+        yield from map(str.encode, codecs.iterdecode(chain([first], pieces), encoding, "replace"))
 
     def _unpack(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
         """Yield the content of one or more concatenated gzip files, stopping at the first corruption."""

@@ -17,6 +17,7 @@ import msgspec
 from console.model.consistency import Model, Operation, OperationOutcome
 from console.util.formatting import join_words
 from console.util.input.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
+from console.util.input.text_file import NOT_TEXT_MESSAGE
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -90,7 +91,7 @@ class ParsedHistory:
             except (EOFError, zlib.error, gzip.BadGzipFile) as error:
                 raise HistoryError("the gzip file is corrupt or truncated") from error
             except UnicodeError as error:
-                raise HistoryError(f"invalid text encoding ({error}); save it as UTF-8") from error
+                raise HistoryError(NOT_TEXT_MESSAGE) from error
         if self.workload.has_key_ranges:
             self._split_keys()
         workload_by_key = self._validate_writes()

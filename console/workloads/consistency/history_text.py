@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from console.util.input.caps import HISTORY_EVENT, HISTORY_FILE, MAX_DEPTH
-from console.util.input.text_file import GZIP_MARK, find_encoding, name_binary_format
+from console.util.input.text_file import GZIP_MARK, NOT_TEXT_MESSAGE
 from console.util.safe_output import clean_line
 
 from .edn import EdnError, decode_edn
@@ -24,7 +24,6 @@ _EDN_GAP = re.compile(r"(?>[\s,]|;[^\n]*\n)*+")
 _EDN_START = re.compile(r"(?>[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
 _TABLE_START = re.compile(r"\s*(?:\d+|:nemesis)\s+:(?:invoke|info)\s")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
-_CONTROL_BYTE = re.compile(rb"[\0-\x08\x0e-\x1a]")
 _RESULTS_START = re.compile(r"\s*\{(?:(?!:process\s).)*?:valid\?\s", re.DOTALL)
 _LOG_START = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\S*\s+(?:INFO|WARN)\s|(?:INFO|WARN)\s.*jepsen\.")
 # History file names used by Jepsen and by the console.
@@ -52,18 +51,11 @@ def find_history_file(path: Path) -> Path:
 
 
 def open_text(path: Path, files: ExitStack) -> IO[str]:
-    """Open a file as text, detecting its encoding and gzip compression. Raises OSError or HistoryError."""
+    """Open a file as Unicode text, which may be gzip-compressed. Raises OSError."""
     raw: Any = files.enter_context(path.open("rb"))
     if raw.peek(2).startswith(GZIP_MARK):
         raw = files.enter_context(gzip.GzipFile(fileobj=raw))
-    head = raw.peek(400)[:400]
-    encoding = find_encoding(head)
-    binary_format = name_binary_format(head)
-    if binary_format is None and encoding == "utf-8" and _CONTROL_BYTE.search(head):
-        binary_format = "a binary file"
-    if binary_format is not None:
-        remedy = "use the run's history.edn or history*.jsonl, plain or gzipped"
-        raise HistoryError(f"expected text, found {binary_format}; {remedy}")
+    encoding = json.detect_encoding(raw.peek(4))
     return files.enter_context(io.TextIOWrapper(raw, encoding, "surrogateescape"))
 
 
@@ -164,9 +156,9 @@ class _ValueReader:
         self._length += len(block)
         self._has_more = bool(block)
         HISTORY_FILE.check_size(self._length)
-        if not block.isascii() and (wrong := _NOT_TEXT.search(self._text)):
+        if (not block.isascii() or "\0" in block) and (wrong := _NOT_TEXT.search(self._text)):
             self._advance(wrong.start())
-            raise ValueError("invalid encoding; save it as UTF-8")
+            raise ValueError(NOT_TEXT_MESSAGE)
 
     def explain_error(self, error: Exception) -> HistoryError:
         line = self._line

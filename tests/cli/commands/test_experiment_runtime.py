@@ -49,6 +49,18 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     assert fields["rollbacks"] is None
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_variable_files_may_be_saved_on_windows(encoding: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FROM_FILE", "before")
+    values, env = tmp_path / "values.json", tmp_path / "values.env"
+    values.write_text('{"configuration": {"city": "Zürich"}}\r\n', encoding=encoding)
+    env.write_text("FROM_FILE=a=b\r\n", encoding=encoding)
+
+    fields = build_runtime_fields(RuntimeArgs(var_files=[str(values), str(env)]))
+    assert fields["variables"]["configuration"] == {"city": "Zürich"}
+    assert os.environ["FROM_FILE"] == "a=b"
+
+
 def test_runtime_fields_are_unset_by_default() -> None:
     assert set(build_runtime_fields(RuntimeArgs()).values()) == {None}
 

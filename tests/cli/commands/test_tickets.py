@@ -13,7 +13,7 @@ from tests.support.builders import build_exit_incident
 def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
     """Tickets T1 (tikv1) and T2 (tikv2) both open during a kill of tikv1, so only T1 counts as injected."""
 
-    async def list_faults(db, until):
+    async def list_faults(db, since):
         return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), began_wall=100.0, ended_wall=200.0)]
 
     async def add_tickets():

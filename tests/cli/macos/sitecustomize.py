@@ -1,15 +1,18 @@
 """Emulates macOS in any Python process that has this directory on its path.
 
-Sockets behave as on BSD, and Linux-only system calls and /proc are unavailable.
+Sockets behave as on BSD, and Linux-only system calls and /proc are unavailable. A process starts with a limit of
+256 open files.
 """
 
 import errno
 import os
+import resource
 import select
 import socket
 import sys
 import time
 
+OPEN_FILES = 256
 LINUX_ONLY = {
     os: ("pidfd_open", "sched_setaffinity", "sched_getaffinity", "pipe2", "eventfd", "fdatasync", "O_PATH"),
     select: ("epoll",),
@@ -57,6 +60,7 @@ def imitate_macos():
         for name in names:
             vars(module).pop(name, None)
     sys.modules.pop("selectors", None)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     socket.socket = BsdSocket
     sys.platform = "darwin"
     sys.addaudithook(hide_kernel_files)

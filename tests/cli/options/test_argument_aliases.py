@@ -1,4 +1,4 @@
-"""Test that help hides aliases, and that common command-line mistakes are corrected or get a hint."""
+"""Test that every option has help, and that common command-line mistakes are corrected or get a hint."""
 
 from __future__ import annotations
 
@@ -13,8 +13,6 @@ from console.cli.main import COMMANDS, cli, run
 from console.cli.options.argument_aliases import correct_order, describe_misplaced
 from console.model.exit_codes import ExitCode
 
-OLDER_SPELLINGS = {"--duration", "--seconds", "--hold", "--output", "--simulated", "--address"}
-
 
 def list_options(command: click.Command) -> Iterator[click.Option]:
     yield from (param for param in command.params if isinstance(param, click.Option) and not param.hidden)
@@ -24,11 +22,9 @@ def list_options(command: click.Command) -> Iterator[click.Option]:
             yield from list_options(command.get_command(context, name))
 
 
-def test_every_option_has_help_and_hides_legacy_aliases() -> None:
+def test_every_option_has_help() -> None:
     for option in list_options(cli):
-        names, _ = option.get_help_record(click.Context(cli))
-        assert option.help, names
-        assert not OLDER_SPELLINGS & set(names.replace(",", " ").split())
+        assert option.help, option.opts
 
 
 @pytest.mark.parametrize(

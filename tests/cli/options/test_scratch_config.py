@@ -91,9 +91,9 @@ def test_pd_config_is_passed_without_unsupported_settings(up: Up, specs: list[Sc
     [
         ("--config", PD_TOML.encode(), "pass that config file with --pd-config"),
         ("--pd-config", TIKV_TOML.encode(), "pass that config file with --config"),
-        ("--config", TIKV_TOML.encode("cp1252"), "line 1 is not UTF-8"),  # the ü in Zürich
+        ("--config", TIKV_TOML.encode("cp1252"), "line 1: not UTF-8"),  # the ü in Zürich
         ("--config", b"server_configs:\n  tikv:\n", "not TOML"),
-        ("--config", b"PK\x03\x04\xff", "a zip archive"),
+        ("--config", b"PK\x03\x04\xff", "save the file as UTF-8"),
     ],
     ids=["PD config for TiKV", "TiKV config for PD", "cp1252", "YAML", "zip"],
 )

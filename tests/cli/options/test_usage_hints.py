@@ -18,6 +18,7 @@ from console.model.exit_codes import ExitCode
         ("stop", "did you mean 'down'?"),  # Without a target, it is not taken for the fault `stop`.
         ("stauts", "did you mean 'status'?"),
         ("tune domain-n-1", "did you mean 'experiment tune'?"),
+        ("eval --quick", "did you mean 'dev eval'?"),
         ("test", "did you mean 'cluster test' or 'app test'?"),
         ("fill", "see `chaos-console help --all`"),
         ("inject latency tikv1 --delay 200", "as delay=VALUE"),

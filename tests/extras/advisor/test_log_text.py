@@ -6,7 +6,9 @@ import bz2
 import gzip
 import io
 import json
+import lzma
 import random
+import tarfile
 from collections.abc import Callable
 
 import pytest
@@ -119,6 +121,8 @@ def test_journald_starts_with_different_pids_belong_to_one_component() -> None:
         pytest.param(lambda text: text.encode("utf-16"), id="utf-16"),
         pytest.param(lambda text: text.encode("utf-16-be"), id="utf-16-be"),
         pytest.param(lambda text: text.replace("\n", "\r\n").encode(), id="crlf"),
+        pytest.param(lambda text: text.encode("utf-8-sig"), id="BOM"),
+        pytest.param(lambda text: text.replace("the end", "café").encode("cp1252"), id="invalid byte"),
         pytest.param(lambda text: bytes(5000) + text.encode(), id="leading NUL bytes"),
     ],
 )
@@ -140,14 +144,17 @@ async def test_unread_part_of_a_log_is_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("raw", "reason"),
+    "raw",
     [
-        pytest.param(bz2.compress(b"a"), "bzcat", id="bzip2"),
-        pytest.param(random.Random(1).randbytes(9000), "not a text file", id="binary"),
+        pytest.param(bz2.compress(b"a"), id="bzip2"),
+        pytest.param(lzma.compress(b"a"), id="xz"),
+        pytest.param(b"PK\x03\x04\n\0\0\0\0\0logs/", id="zip of a directory"),
+        pytest.param(gzip.compress(tarfile.TarInfo("tikv.log").tobuf() + b"a\n"), id="gzipped tar"),
+        pytest.param(random.Random(1).randbytes(9000), id="binary"),
     ],
 )
-async def test_unsupported_file_is_rejected(raw: bytes, reason: str) -> None:
-    with pytest.raises(ValueError, match=reason):
+async def test_unsupported_file_is_rejected(raw: bytes) -> None:
+    with pytest.raises(ValueError, match="save the file as UTF-8"):
         await summarize_bytes(raw)
 
 

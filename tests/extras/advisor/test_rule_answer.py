@@ -242,7 +242,7 @@ async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
 async def test_a_peak_of_zero_is_ignored(peaks: list[float], expected: str, tmp_path, monkeypatch) -> None:
     # The load step without a percentage is the one that measures the peak.
     stored_runs = [SimpleNamespace(id="r1", facts={"loads": [{"percent": None, "reached": peak}]}) for peak in peaks]
-    monkeypatch.setattr("console.storage.runs.list_runs", AsyncMock(return_value=stored_runs))
+    monkeypatch.setattr("console.storage.runs.list_run_summaries", AsyncMock(return_value=stored_runs))
     view = fakes.build_view()
     async with open_database(tmp_path) as db:
         request = AdviceRequest(parse_question("", view), replace(build_fact_sources(view), db=db), view)

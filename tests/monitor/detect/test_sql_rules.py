@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from console.model.cluster import Cluster
+from console.model.cluster import AppLoads, Cluster
 from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlSample
 from console.monitor.detect.detectors.sql import SqlTrafficDetector
 from console.monitor.detect.sql_rules import is_endpoint_failing
@@ -21,7 +21,7 @@ def build_second(quick=1000, late=0, *, latency_s=1.0, hung=0.0, inserts=0, conn
     return {**second, "sql_in_flight": second["sql_s"] + hung}
 
 
-def list_symptoms(seconds: list[dict]) -> list[set[str]]:
+def list_symptoms(seconds: list[dict], *, are_apps_counted: bool = False) -> list[set[str]]:
     """Return the active symptoms after each second."""
     active = set()
     ledger = Mock(
@@ -33,7 +33,8 @@ def list_symptoms(seconds: list[dict]) -> list[set[str]]:
     samples, history = [], []
     for t, second in enumerate(seconds, start=1):
         samples.append(SqlSample(t, "tidb0", 1.0, second, second["sql_in_flight"], second["sql_connections"]))
-        detector.update_findings(Cluster(t=t, sql=SqlEvidence(tuple(samples[-12:]))), ledger)
+        apps = AppLoads(counted_at=t) if are_apps_counted else AppLoads()
+        detector.update_findings(Cluster(t=t, apps=apps, sql=SqlEvidence(tuple(samples[-12:]))), ledger)
         history.append(set(active))
     return history
 
@@ -60,8 +61,7 @@ THRESHOLDS = {
     "cluster errors: one type": (ERRORS, None, lambda n: errors(READ_ONLY_MODE, n, inserts=10), 3.9, 4),
     "cluster errors: rate": (ERRORS, None, lambda n: errors(READ_ONLY_MODE, n, quick=10), 0.45, 0.5),
     "mostly errors": (ERRORS, None, lambda n: errors(NO_SUCH_TABLE, n), 790, 800),
-    "new errors: share": (ERRORS, HEALTHY, lambda n: errors(NO_SUCH_TABLE, n), 19, 20),
-    "new errors: one type": (ERRORS, FEW_INSERTS, lambda n: errors(NO_SUCH_TABLE, n, inserts=10), 3.9, 4),
+    "rising errors: rate": (ERRORS, HEALTHY, lambda n: errors(NO_SUCH_TABLE, n), 0.45, 0.6),
     "new errors: ratio": (ERRORS, errors(NO_SUCH_TABLE, 50), lambda n: errors(NO_SUCH_TABLE, n), 150, 151),
     "new errors: points": (ERRORS, errors(NO_SUCH_TABLE, 300), lambda n: errors(NO_SUCH_TABLE, n), 700, 701),
     "routine errors: share": (ERRORS, HEALTHY, lambda n: errors(DUPLICATE_KEY, n), 99, 100),
@@ -101,6 +101,25 @@ def test_threshold(name: str) -> None:
     before = [baseline] * 20 if baseline else []
     assert not any(list_symptoms(before + [build(harmless)] * 24))
     assert list_symptoms(before + [build(harmful)] * 24)[-1] == {symptom}
+
+
+@pytest.mark.parametrize(
+    ("baseline", "inserts", "harmless", "harmful"), [(HEALTHY, 0, 19, 20), (FEW_INSERTS, 10, 3.9, 4)]
+)
+def test_new_errors_need_a_share_where_apps_are_counted(baseline, inserts, harmless, harmful) -> None:
+    def list_last(count: float) -> set[str]:
+        failing_seconds = [errors(NO_SUCH_TABLE, count, inserts=inserts)] * 24
+        return list_symptoms([baseline] * 20 + failing_seconds, are_apps_counted=True)[-1]
+
+    assert (list_last(harmless), list_last(harmful)) == (set(), {ERRORS})
+
+
+def test_small_share_of_errors_must_last() -> None:
+    def is_detected(seconds: int) -> bool:
+        return any(list_symptoms([HEALTHY] * 20 + [errors(NO_SUCH_TABLE, 2)] * seconds + [HEALTHY] * 12))
+
+    assert not is_detected(3)
+    assert is_detected(7)
 
 
 def test_slowdown_must_last_unless_statements_have_stalled() -> None:

@@ -48,3 +48,29 @@ def test_each_outage_opens_one_incident_with_its_lead(name: str) -> None:
         assert (each.diagnosis.fault, each.diagnosis.component) == (fault, layer)
         assert [lead for lead in leads if lead not in each.diagnosis.narrative] == []
         assert each.incident.ended is not None
+
+
+# For each outage: its start, the app, and the stall and errors in that app's own log.
+APP_OUTAGES = [
+    (150, "billing", 24.8, 70),
+    (197, "mailer", 29.9, 17),
+    (249, "billing", 25.0, 0),
+    (296, "billing", 24.1, 72),
+]
+
+
+def test_each_app_outage_matches_the_apps_own_log() -> None:
+    pipeline = DiagnosisPipeline()
+    named = []
+    for observation in read_record(RECORDS / "sql" / "three_apps.jsonl.gz").observations:
+        before = pipeline.cluster.apps.list_down()
+        pipeline.feed(observation)
+        named += [(observation.t, app) for app in pipeline.cluster.apps.list_down() if app not in before]
+
+    for each, (at, name), (start, app, stalled_s, errors) in zip(pipeline.diagnosed, named, APP_OUTAGES, strict=True):
+        assert name == app
+        assert 0 < at - start <= MAX_TIME_TO_DETECT_S
+        assert each.diagnosis.sections.headline.startswith(f"{app} was down")
+        assert each.diagnosis.sections.headline.endswith("shop were unaffected.")
+        assert each.impact.apps[app].stalled_s == pytest.approx(stalled_s, abs=3)
+        assert each.impact.apps[app].errors == errors

@@ -27,6 +27,16 @@ FAULTS = tuple(Period(FAULT_AT + CYCLE_S * run, FAULT_AT + CYCLE_S * run + FAULT
 SOURCES = {"client reports": {}, "TiDB counters": {"by_stores": True, "by_sql": True}}
 
 
+@pytest.mark.parametrize(("average_ops", "types"), [(3000, []), (7000, [ImpactType.DEGRADED])])
+def test_catch_up_burst_before_the_session_is_no_baseline(average_ops: int, types: list[ImpactType]) -> None:
+    """The same drop is a slowdown if the client has always been that fast."""
+    rates = [7000] * 8 + [3000] * 12
+    samples = tuple(build_traffic(t=t, ops=ops, average_ops=average_ops) for t, ops in enumerate(rates, start=1))
+    impact = measure_impact(Cluster(t=len(rates), workload=Workload(intervals=samples)))
+    assert [period.type for period in impact.periods] == types
+    assert impact.baseline_ops == average_ops
+
+
 def build_noisy_cluster(seed: int, source: str, *, stall_s: int) -> Cluster:
     """Return a cluster whose client stalls at the start of each fault, and does not catch up."""
     rng = random.Random(seed)

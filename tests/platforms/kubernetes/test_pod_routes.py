@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import pytest_asyncio
@@ -79,6 +79,20 @@ async def test_port_falls_back_only_if_no_pod_responds(
     kube.proxy_block_status = status
     assert await list_forwarded_ports(lab) == forwarded
     assert await read_known_reach(lab, "tikv2") is Reach.OK
+
+
+@pytest.mark.parametrize("stores", [9, 12, 15, 18])
+@pytest.mark.parametrize(("stride", "is_forwarded"), [(3, False), (1, True)], ids=["one zone cut off", "firewall"])
+async def test_partition_of_the_sampled_pods_causes_no_fallback(
+    stores: int, stride: int, is_forwarded: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    endpoints = [pod_routes.Endpoint(f"tikv{number}", 20180, "/status", Mock()) for number in range(stores)]
+    probe_proxy = AsyncMock(side_effect=lambda _, endpoint: "timed out" if endpoint in endpoints[::stride] else "")
+    monkeypatch.setattr(pod_routes, "probe_proxy", probe_proxy)
+    monkeypatch.setattr(pod_routes, "probe_tunnel", AsyncMock(return_value=""))
+    route = pod_routes.PortRoute(Mock(), 20180, Mock(list_running=lambda _=0: endpoints))
+    await route.settle()
+    assert route.is_forwarded is is_forwarded
 
 
 @pytest.mark.parametrize(("state", "forwarded"), [("Up", {20180}), ("Disconnected", set())])

@@ -8,7 +8,7 @@ import pytest
 
 from console.model.component import Role
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.platforms.kubernetes.pods import parse_pod
+from console.platforms.kubernetes.pods import find_pod_port, parse_pod
 
 PD_PORT = {"ports": [{"containerPort": 2379}]}
 
@@ -40,6 +40,7 @@ def parse_test_pod(
             Role.OTHER,
             id="TSO command",
         ),
+        pytest.param({"image": "pingcap/tikv:v8.5.7", "command": ["/tikv-worker"]}, "", Role.OTHER, id="TiKV worker"),
         pytest.param({"image": "ours/etcd:3.5", **PD_PORT}, "", Role.OTHER, id="etcd image"),
         pytest.param(
             {"image": "ours/base", "command": ["/usr/bin/etcd"], **PD_PORT}, "", Role.OTHER, id="etcd command"
@@ -87,3 +88,24 @@ UNSCHEDULABLE = {"type": "PodScheduled", "status": "False", "reason": "Unschedul
 )
 def test_stopped_pod_reports_kubelet_reason(image: str, status: dict[str, Any], reason: str) -> None:
     assert parse_test_pod({"image": image}, "tikv", status).reason == reason
+
+
+@pytest.mark.parametrize(
+    ("component", "ports", "expected"),
+    [
+        ("pd", {"peer": 3380, "client": 3379}, {2379: 3379}),
+        ("tikv", {"client": 30160, "status": 30180}, {20160: 30160, 20180: 30180}),
+        ("tidb", {"mysql-client": 3306, "status": 11080}, {4000: 3306, 10080: 11080, 5000: 5000}),
+        ("ticdc", {"ticdc": 8301}, {8300: 8301}),
+        pytest.param("tikv", {"server": 20160}, {20160: 20160, 20180: 20180}, id="Operator v1"),
+    ],
+)
+def test_moved_port_is_found_by_name(component: str, ports: dict[str, int], expected: dict[int, int]) -> None:
+    sidecar = {"name": "mesh", "ports": [{"name": "status", "containerPort": 15021}]}
+    server = {"name": component, "ports": [{"name": name, "containerPort": port} for name, port in ports.items()]}
+    pod = {
+        "metadata": {"labels": {"app.kubernetes.io/component": component}},
+        "spec": {"containers": [sidecar, server]},
+    }
+
+    assert {port: find_pod_port(pod, port) for port in expected} == expected

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from console.platforms.kubernetes.retransmissions import COMMAND, Counters, attribute_loss, parse_counters
+from console.model.vocabulary import Symptom
+from console.platforms.kubernetes.retransmissions import (
+    COMMAND,
+    Counters,
+    _choose_servers,
+    attribute_loss,
+    parse_counters,
+)
 
 SERVERS = ("tikv0", "tikv1", "tikv2")
 
@@ -34,7 +42,8 @@ def test_other_output_is_unknown(text: str) -> None:
     [
         pytest.param((20, 90, 25), 3, (0, 90, 0), id="one store and its peers"),
         pytest.param((20, 90, 25), 0, (0, 0, 0), id="a partition"),
-        pytest.param((80, 90, 85), 3, (0, 0, 0), id="the whole network"),
+        pytest.param((80, 90, 85), 3, (None, None, None), id="the whole network"),
+        pytest.param((2, 90, 85), 3, (0, None, None), id="two stores"),
         pytest.param((0, 2, 0), 2, (0, 0, 0), id="background"),
     ],
 )
@@ -43,7 +52,15 @@ def test_loss_is_attributed_to_the_server_that_stands_out(retransmitted: tuple, 
     second = dict.fromkeys(SERVERS, Counters(5500, 40, 7 + fast))
     third = {name: Counters(6000, 40 + count, 7 + fast) for name, count in zip(SERVERS, retransmitted, strict=True)}
 
-    assert attribute_loss([first, second, third]) == dict(zip(SERVERS, lost, strict=True))
+    assert tuple(map(attribute_loss([first, second, third]).get, SERVERS)) == lost
+
+
+def test_pod_on_the_host_network_is_not_sampled() -> None:
+    own, shared = (Mock(service="tikv", network_mode=mode) for mode in ("", "host"))
+    watch = Mock(list_findings=lambda: [Mock(symptom=Symptom.RESENDS)], list_servers=lambda: [own, shared])
+    watch.sink.clock.now.return_value = 0.0
+
+    assert _choose_servers(watch) == [own]
 
 
 def test_replaced_pod_has_no_result() -> None:

@@ -27,7 +27,7 @@ async def test_postmortem_action_writes_the_file_and_the_ticket_has_its_path(db:
     (path,) = (tmp_path / "postmortems").iterdir()
     assert message == "drafted post-mortem for T1; see the last ticket entry for the path"
     assert tone == "good"
-    assert "failed to read its recording" in path.read_text()
+    assert "its recording has expired" in path.read_text()
 
     last = (await tickets.list_entries(db, "T1"))[-1]
     assert last.what == "postmortem"

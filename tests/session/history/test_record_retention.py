@@ -5,21 +5,29 @@ By default, recordings are kept for 30 days. `keep` counts the recording that is
 
 from __future__ import annotations
 
+import asyncio
 import os
+import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
+from console.model.incidents.ticket import TicketAct
 from console.model.observation import Observation
+from console.model.results.checklist import Checklist
+from console.model.session.tasks import Task
 from console.monitor.observe import record
 from console.monitor.observe.record import RecordWriter, list_parts, read_record
 from console.session.history import flight_recorder
-from console.session.history.flight_recorder import Recording, compress_ended_records, lock_record, remove_old_records
+from console.session.history.data_usage import check_data_usage
+from console.session.history.flight_recorder import Recording, compress_ended_records, lock_record
+from console.session.history.retention import RecordUses, read_record_uses, remove_old_records
 from console.settings import RecordSettings
 from console.storage import Database
-from console.storage.runs import list_needed_records
-from console.storage.tickets import IncidentSnapshot, record_incident
+from console.storage.checklists import save_checklist
+from console.storage.database import open_database
+from console.storage.tickets import IncidentSnapshot, apply_act, find_ticket, record_end, record_incident
 
 DAY_S = 86_400
 
@@ -56,7 +64,7 @@ def test_oldest_recordings_are_removed_with_all_parts(
     """20260104.1 is the second part of 20260104. Together they take 1.8 MB."""
     ages = {"20260101": 60.0, "20260102": 40, "20260103": 20, "20260104": 10, "20260104.1": 9}
     write_records(tmp_path, ages, size=900_000)
-    remove_old_records(tmp_path, settings, needed=())
+    remove_old_records(tmp_path, settings, RecordUses())
     assert list_records(tmp_path) == remaining
 
 
@@ -64,37 +72,87 @@ def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     set_age(recording.path, 60 * DAY_S)
     write_records(tmp_path, days_old={"20260101": 60, "20260102": 60})
-    referenced = {"20260101.jsonl"}
+    referenced = RecordUses(needed={"20260101.jsonl"})
 
     remove_old_records(tmp_path, RecordSettings(), referenced)
     assert list_records(tmp_path) == ["20260101", recording.path.stem]
 
     recording.close()
     set_age(recording.path, 60 * DAY_S)
-    remove_old_records(tmp_path, RecordSettings(), needed=())
+    remove_old_records(tmp_path, RecordSettings(), RecordUses())
     assert list_records(tmp_path) == []
 
 
-async def test_ticket_pins_its_recording(tmp_path: Path) -> None:
-    db = await Database.open_in(tmp_path)
-    try:
-        snapshot = IncidentSnapshot(
-            "lab",
-            "project",
-            "live",
-            "tikv1",
-            "exited",
-            "critical",
-            began_wall=1.0,
-            now_wall=2.0,
-            evidence=[],
-            diagnosis={},
-            record="/records/a.jsonl",
-        )
-        await record_incident(db, "somebody", snapshot)
-        assert await list_needed_records(db) == {"a.jsonl"}
-    finally:
-        await db.close()
+def write_old_recording(home: Path, *, is_legacy: bool = False, is_packed: bool = False) -> Path:
+    recording = Recording(home / "records", "lab", {}, megabytes=1)
+    recording.close()
+    if is_legacy:
+        recording.path.write_text('{"flight_record":1}\n')
+    set_age(recording.path, 60 * DAY_S)
+    if is_packed:
+        compress_ended_records(recording.path.parent)
+    return recording.path
+
+
+async def open_ticket(db: Database, path: Path, mode: str = "LIVE") -> str:
+    snapshot = IncidentSnapshot("lab", "lab", mode, "tikv1", "exited", "critical", 1.0, 2.0, [], {}, str(path))
+    return await record_incident(db, "somebody", snapshot)
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+@pytest.mark.parametrize(
+    ("mode", "history", "is_legacy", "is_kept"),
+    [
+        ("LIVE", "open", False, True),
+        ("LIVE", "resolved", False, False),
+        ("LIVE", "annotated", False, True),
+        ("SIMULATED", "open", False, False),
+        ("SIMULATED", "annotated", False, False),
+        ("SIMULATED", "resolved", True, True),
+    ],
+)
+async def test_ticket_keeps_its_recording_or_says_that_it_expired(
+    tmp_path, mode, history, is_legacy, is_kept, is_packed
+) -> None:
+    path = write_old_recording(tmp_path, is_legacy=is_legacy, is_packed=is_packed)
+    async with open_database(tmp_path) as db:
+        ticket = await open_ticket(db, path, mode)
+        if history != "open":
+            await record_end(db, "somebody", ticket, 3.0, "it ended")
+        if history == "annotated":
+            await apply_act(db, "somebody", ticket, TicketAct.NOTE, "see the chart")
+        remove_old_records(path.parent, RecordSettings(), await read_record_uses(db))
+
+        assert record.find_file(path).exists() == is_kept
+        assert ("expired" not in (await find_ticket(db, ticket)).describe_record().removeprefix(str(path))) == is_kept
+
+
+@pytest.mark.parametrize("mode", ["LIVE", "SIMULATED"])
+async def test_saved_result_of_a_real_cluster_keeps_its_recording(tmp_path: Path, mode: str) -> None:
+    path = write_old_recording(tmp_path)
+    save_checklist(
+        tmp_path,
+        Checklist(id="a", task=Task.CLUSTER_TEST, project="lab", mode=mode, began_wall=1.0, recording=path.name),
+    )
+    (tmp_path / "test-results" / "damaged.json").write_text("{")
+    async with open_database(tmp_path) as db:
+        remove_old_records(path.parent, RecordSettings(), await read_record_uses(db))
+    assert path.exists() == (mode == "LIVE")
+
+
+async def test_doctor_prints_a_command_that_frees_the_kept_recordings(tmp_path: Path) -> None:
+    home = tmp_path / "my data"
+    path = write_old_recording(home)
+    write_records(path.parent, {"recent": 29})
+    async with open_database(home) as db:
+        await open_ticket(db, path)
+        check = await check_data_usage(db, path.parent, RecordSettings())
+        assert check.ok is None
+        assert "keep 1 recording" in check.message
+
+        await asyncio.to_thread(subprocess.run, ["sh", "-c", check.remedy.partition("run: ")[2]], check=True)
+        assert list_records(path.parent) == ["recent"]
+        assert (await check_data_usage(db, path.parent, RecordSettings())).ok
 
 
 def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
@@ -129,7 +187,7 @@ def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path)
     assert not list(tmp_path.glob(".*"))
 
     # A reference to the uncompressed name still protects the recording.
-    remove_old_records(tmp_path, RecordSettings(keep=1), {ended.name})
+    remove_old_records(tmp_path, RecordSettings(keep=1), RecordUses(needed={ended.name}))
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz"]
 
 
@@ -139,7 +197,7 @@ def test_open_recording_compresses_full_parts_and_is_kept(tmp_path: Path, monkey
     recording = flight_recorder.Recording(tmp_path, "lab", {}, megabytes=1)
     for t in range(300):  # 1.2 MB, which fills one part
         recording.write(Observation(float(t), "ycsb", "line", "x" * 4000), cleaned=True)
-    remove_old_records(tmp_path, RecordSettings(keep=1), needed=())
+    remove_old_records(tmp_path, RecordSettings(keep=1), RecordUses())
 
     assert [path.suffix for path in list_parts(recording.path)] == [".gz", ".jsonl"]
     recording.close()

@@ -18,7 +18,8 @@ from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.sim.evaluate import eval_report, harness
 from console.sim.evaluate.eval_case import EvalCase, build_case, build_control, build_suite
-from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult, run_flight
+from console.sim.evaluate.flight import FlightResult, ModeResult, run_flight
+from console.sim.evaluate.matching import ScoredIncident
 from console.sim.evaluate.score import (
     calculate_poisson_bound,
     calculate_wilson_interval,
@@ -37,17 +38,17 @@ def build_store_case(name: str, act: str, **fields: Any) -> EvalCase:
     return EvalCase(name, act, target="store", severity="full", load="target", **fields)
 
 
-def build_flight(case: EvalCase, *incidents: FlightIncident, target: str = "tikv1") -> FlightResult:
+def build_flight(case: EvalCase, *incidents: ScoredIncident, target: str = "tikv1") -> FlightResult:
     result = ModeResult(incidents, live_ranked=incidents[0].ranked if incidents else ())
     return FlightResult(case, target, {"data-plane": result}, baselines={}, simulated_s=120.0)
 
 
 def build_incident(
     fault: str, component: str, *, opened: float, confidence: float = 0.9, severity: str = "critical"
-) -> FlightIncident:
+) -> ScoredIncident:
     """Build an incident that opens `opened` seconds after the injection."""
     ranked = ((fault, component, confidence),)
-    return FlightIncident(
+    return ScoredIncident(
         opened, began=opened - 0.1, ended=None, detected={"probe": opened}, severity=severity, ranked=ranked
     )
 
@@ -192,7 +193,7 @@ def test_report_is_rendered_and_thresholds_are_checked() -> None:
 
 @pytest.mark.thorough
 def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    arguments = ["eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
+    arguments = ["dev", "eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
     assert run([*arguments, "--out", str(tmp_path)]) == ExitCode.OK
     printed = json.loads(capsys.readouterr().out)
     assert list(printed["modes"]) == ["data-plane"]
@@ -205,13 +206,13 @@ def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.Capture
     [
         (["--scenario", "nonsense"], "scenario 'nonsense' not found"),
         (["--scenario", "clock-skew"], "clock-skew is not checkable"),
-        (["--record", "/nowhere.jsonl"], "/nowhere.jsonl"),
+        (["--records", "/nowhere.jsonl"], "/nowhere.jsonl"),
     ],
 )
 def test_bad_argument_is_a_one_line_error(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["eval", *arguments]) == ExitCode.USAGE
+    assert run(["dev", "eval", *arguments]) == ExitCode.USAGE
     stderr = capsys.readouterr().err
     assert message in stderr
     assert stderr.count("\n") == 1

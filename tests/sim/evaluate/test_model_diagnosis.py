@@ -29,7 +29,7 @@ def test_evaluation_does_not_start_without_a_key(
 ) -> None:
     for name in API_KEY_VARIABLES:
         monkeypatch.delenv(name, raising=False)
-    assert run(["eval", "--quick", "--diagnostician", "anthropic"]) == ExitCode.UNREACHABLE
+    assert run(["dev", "eval", "--quick", "--diagnostician", "anthropic"]) == ExitCode.UNREACHABLE
     shown = capsys.readouterr()
     assert "ANTHROPIC_API_KEY is not set" in shown.err
     assert "flights" not in shown.err
@@ -77,6 +77,6 @@ def test_json_has_the_model_usage(monkeypatch: pytest.MonkeyPatch, capsys: pytes
 
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     monkeypatch.setattr(model_diagnosis, "diagnose_flights", diagnose)
-    run(["eval", "--quick", "--blind", "--scenario", "store-crash", "--diagnostician", "anthropic", "--json"])
+    run(["dev", "eval", "--quick", "--blind", "--scenario", "store-crash", "--diagnostician", "anthropic", "--json"])
     reported = json.loads(capsys.readouterr().out)
     assert reported["model"] == {"asked": 3, "failed": 1, "tokens_in": 900, "tokens_out": 70}

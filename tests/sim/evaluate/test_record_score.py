@@ -10,9 +10,9 @@ import pytest
 
 from console.cli.main import run
 from console.monitor.observe.record_truth import RecordedInjection
+from console.sim.evaluate.matching import ExpectedFault
 from console.sim.evaluate.record_score import (
     ExpectationError,
-    ExpectedFault,
     RecordExpectation,
     build_expectation,
     read_expectations,
@@ -161,7 +161,7 @@ LONG_RECORDS = [name for name in RECORD_NAMES if "_session" in name or name.ends
 @parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
 def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No observable fault is missed, no false incident is raised, and every exclusion has a reason."""
-    run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
+    run(["dev", "eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
 
     reported = json.loads(capsys.readouterr().out)
     assert [reported[mode]["false"] for mode in reported] == [0, 0], reported  # false incidents in the two modes

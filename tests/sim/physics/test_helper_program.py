@@ -26,7 +26,7 @@ from tests.sim.worlds import advance, finish_call, list_op_counts, measure_ops, 
 HELPER_NAME = "h"
 GRPC_PORT = 20160
 TIKV1_STORE_ID = 4
-HELPER_IMAGE = "chaos-console/nettools:1"
+HELPER_IMAGE = "chaos-console/nettools:2"
 MIB = 1 << 20
 
 

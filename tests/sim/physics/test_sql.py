@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -13,8 +14,12 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.sql.errors import SqlError
+from console.sim.physics.sql.session import APP_LOGIN, CONSOLE_LOGIN, Login
+from console.sim.physics.sql.summary import WINDOW_S
 from console.sim.physics.world import World
 from console.sim.server import SimServer
+from console.tidb import app_queries
+from console.tidb.app_queries import Category
 
 ER_NO_SUCH_TABLE = "1146"
 ER_LOCK_WAIT_TIMEOUT = "1205"
@@ -41,13 +46,21 @@ def finish(world: World, work):
 class Client:
     """A SQL connection through the load balancer. `container` is the TiDB server that it reached."""
 
-    def __init__(self, world: World, host: str = "haproxy") -> None:
+    def __init__(self, world: World, host: str = "haproxy", login: Login = CONSOLE_LOGIN) -> None:
         self.world = world
-        self.session = finish(world, world.sql.connect(host))
+        self.session = finish(world, world.sql.connect(host, login))
         self.container = self.session.connection.server.container
 
     def execute(self, statement: str, *values):
         return finish(self.world, self.world.sql.execute(self.session, statement, values))
+
+    async def query(self, read, *arguments):
+        """Call one of the console's readers on this connection."""
+
+        async def execute(statement: str, *values):
+            return self.execute(statement, *values)
+
+        return await read(SimpleNamespace(execute=execute), *arguments)
 
 
 @pytest.fixture
@@ -121,6 +134,51 @@ def test_locks_of_a_frozen_server_expire_and_its_commit_fails(world: World) -> N
 def test_errors_have_mysql_codes(world: World, statement: str, code: str) -> None:
     with pytest.raises(SqlError, match=code):
         Client(world).execute(statement)
+
+
+async def test_summary_omits_statements_that_fail_before_they_run(world: World) -> None:
+    app, console = Client(world, "tidb0", APP_LOGIN), Client(world, "tidb0")
+    for statement in (("BEGIN",), (INSERT, 1, "book"), ("COMMIT",), ("SET innodb_lock_wait_timeout = 1",)):
+        app.execute(*statement)
+    console.execute("SELECT 1 AS chaos_console_probe FROM shop.orders")
+    world.sql.shared.users_without_write_privilege.add("shop")
+    world.sql.shared.users_with_wrong_password.add("shop")
+    with pytest.raises(SqlError, match="1142"):
+        app.execute(INSERT, 1, "book")
+    with pytest.raises(SqlError, match="1045"):
+        Client(world, "tidb0", APP_LOGIN)
+
+    await console.query(app_queries.read_counters)
+    counters = await console.query(app_queries.read_counters)
+    assert {(client.user, category): each.executions for (client, category), each in counters.statements.items()} == {
+        ("shop", Category.CONTROL): 1,
+        ("shop", Category.WORK): 1,
+        ("shop", Category.COMMIT): 1,
+        ("shop", Category.SETUP): 1,
+        ("root", Category.MONITORING): 1,
+        ("root", Category.POLL): 1,
+    }
+    assert counters.errors == {("shop", "1142"): 1, ("shop", "1045"): 1}
+    assert not (await Client(world, "tidb1").query(app_queries.read_counters)).statements
+
+
+async def test_waiting_statement_has_a_digest_whose_history_survives_a_rollover(world: World) -> None:
+    app, console = Client(world, "tidb0", APP_LOGIN), Client(world, "tidb0")
+    app.execute(INSERT, 1, "book")
+    before = await console.query(app_queries.read_counters)
+    world.sql.servers["tidb0"].counters.by_user.windows[-1].began -= WINDOW_S
+    console.execute("BEGIN")
+    console.execute(INSERT, 1, "locked")
+    blocked = world.sql.execute(app.session, INSERT, (1, "book"))
+    blocked.send(None)
+    world.advance(world.now + 2.5)
+
+    after = await console.query(app_queries.read_counters)
+    (waiting,) = after.sessions
+    assert (waiting.client, waiting.size, waiting.age_s) == (APP_LOGIN, 1, 2)
+    assert (APP_LOGIN, Category.WORK) in before.statements.keys() - after.statements.keys()
+    assert (await console.query(app_queries.read_latencies, [waiting.digest]))[waiting.digest].executions == 2
+    blocked.close()
 
 
 def test_status_port_counts_statements() -> None:

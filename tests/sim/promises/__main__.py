@@ -1,4 +1,4 @@
-"""Runs a range of seeds, each in a forked process, and shortens the plan of the first one that fails.
+"""Runs a range of seeds, each in a forked process, and shortens the first plan that violates a guarantee.
 
 Hypothesis's stateful testing is not used, because its steps cannot overlap in time, and its shrinker needs hundreds of
 runs. Removing one step at a time needs about ten.
@@ -11,7 +11,6 @@ import multiprocessing
 import os
 import sys
 import tempfile
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -20,9 +19,10 @@ from console.faults.platform import load_platform
 from console.monitor.diagnose.signatures import load_tables
 from console.util.installation import preload_modules
 
-from .checkers import find_violations
+from .directed_plans import generate_directed_plans
 from .history import History
-from .plan import Plan, generate_base_plan, generate_plan
+from .plan import Plan, generate_plan
+from .promises import PROMISES, Tally, find_violations, judge_history
 from .simulation import simulate
 
 MAX_RUN_S = 300  # in real time
@@ -87,66 +87,32 @@ def print_failure(plan: Plan, checker: str) -> None:
     print(f"To repeat it, run `make simulate SEED={plan.setup.seed} SEEDS=1`.")
 
 
-def count_events(history: History) -> Counter[str]:
-    """Count what the checkers had to judge, which shows whether the generator still reaches it."""
-    outages_s = [each.ended - each.began for each in history.bad_links]
-    signals = Counter(each.signal for each in history.watchdog_losses)
-    return Counter(
-        {
-            "faults": len({cause.request for cause in history.causes if cause.request and not cause.request.is_probe}),
-            "quorum refusals": sum(each.refusal.startswith("QUORUM") for each in history.requests),
-            "reverts": sum(each.words[0] == "revert" for each in history.commands),
-            "confident diagnoses": sum(each.is_confident for each in history.statements),
-            "passed tests": sum(each.words[0] == "cluster" and each.code == 0 for each in history.commands),
-            "bad links over 180s": sum(seconds > 180 for seconds in outages_s),
-            "bad links over 1h": sum(seconds > 3600 for seconds in outages_s),
-            "cuts at a request": len(history.request_cuts),
-            "reverts on a bad link": sum(
-                any(link.user == each.user and link.began <= each.at < link.ended for link in history.bad_links)
-                for each in history.revert_requests
-            ),
-            "killed watchdogs": signals["KILL"],
-            "suspended watchdogs": signals["STOP"],
-            "terminated watchdogs": signals["TERM"],
-            "suspended consoles": len(history.suspensions),
-            "killed reverts": history.killed_reverts,
-            "slow lease releases": len(history.slow_releases),
-            "starts of crashing servers": sum(each.starts for each in history.crash_periods),
-            "unconfirmed injections": sum(
-                each.refusal.startswith(("NOT_APPLIED", "MAY_BE_ACTIVE")) for each in history.requests
-            ),
-            "injections after healing": len(history.probes),
-            "forgotten markers": sum(each.is_forgotten for each in history.probes),
-        }
-    )
+def generate_plans(seeds: range) -> Iterator[Plan]:
+    for seed in seeds:
+        yield generate_plan(seed)
+        yield from generate_directed_plans(seed)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make simulate", description="Check the promises in docs/safety.md.")
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--seeds", type=int, required=True, help="the number of seeds")
-    parser.add_argument("--keep-going", action="store_true", help="list all failing seeds, and shorten none")
-    parser.add_argument("--no-mishaps", action="store_true", help="run each seed's plan without its mishap")
+    parser.add_argument("--keep-going", action="store_true", help="continue after a violated guarantee")
     arguments = parser.parse_args()
     preload_console()
-    generate = generate_base_plan if arguments.no_mishaps else generate_plan
 
-    totals = Counter()
-    failed_count = 0
-    for plan, history in run_plans(map(generate, range(arguments.seed, arguments.seed + arguments.seeds))):
-        totals += count_events(history)
-        violations = find_violations(history, plan.setup)
-        failed_count += bool(violations)
-        for checker, violation in violations.items():
-            print(f"seed {plan.setup.seed}: {checker}: {violation}", flush=True)
-        if violations and not arguments.keep_going:
-            break
-    else:
-        print(", ".join(f"{count} {name}" for name, count in totals.items()))
-        print(f"seeds: {arguments.seeds - failed_count} passed, {failed_count} failed")
-        return bool(failed_count)
-    print_failure(plan, next(iter(violations)))
-    return 1
+    tally = Tally()
+    for plan, history in run_plans(generate_plans(range(arguments.seed, arguments.seed + arguments.seeds))):
+        results = judge_history(history, plan.setup)
+        tally.add(results)
+        for checker in filter(results.get, results):
+            print(f"seed {plan.setup.seed}: {checker}: {results[checker]}", flush=True)
+            if not arguments.keep_going and (PROMISES[checker].max_rate is None or arguments.seeds == 1):
+                print_failure(plan, checker)
+                return 1
+    failures = list(tally.list_failures(arguments.seeds))
+    print("", tally, "", *(failures or [f"{arguments.seeds} seeds passed"]), sep="\n")
+    return bool(failures)
 
 
 if __name__ == "__main__":

@@ -1,27 +1,16 @@
-"""One checker for each promise in `docs/safety.md`. A checker yields a sentence for each violation in a history.
+"""Checkers for the guard, reverts and diagnoses. A checker yields a sentence for each violation in a history.
 
 Nothing here is imported from the console, so that a wrong rule cannot agree with itself.
 """
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from itertools import product
 
 from .duty import UNDO_S, choose_retry_limit, list_unattended
-from .history import Cause, Command, History, Listing, QuorumLoss, Request, Statement
-from .impact_checkers import check_impact_figures, check_outage_floor, check_periods, check_views
+from .history import KEPT, Cause, Command, History, Listing, QuorumLoss, Request, Statement
 from .plan import Setup
-from .revert_checkers import (
-    check_crashing_servers,
-    check_faults_are_accepted,
-    check_injections_finish,
-    check_not_applied,
-    check_overdue_is_reported,
-    check_requested_reverts,
-    check_watchdog_is_replaced,
-)
-from .verdicts import describe_contradiction, measure_disruption
 
 NOTICE_S = 5.0  # A running console knows about a failure after this time.
 SLOWDOWN_NOTICE_S = 3.0  # A slow second ends, and the client reports it, within this time.
@@ -33,11 +22,16 @@ LISTING_S = 10.0  # A dashboard shows another user's fault after this time.
 AFTERMATH_S = 90.0  # Elections, catching up and rebalancing end within this time.
 REMOVING_EFFECTS = ("exit", "freeze", "cut", "disk")
 # What must have happened to a server for each diagnosis to be true.
-SQL_OUTAGES_BY_DIAGNOSIS = {"schema-mismatch": "NO_SUCH_TABLE", "read-only": "READ_ONLY", "failed-logins": "logins"}
+SQL_OUTAGES_BY_DIAGNOSIS = {
+    "schema-mismatch": "NO_SUCH_TABLE",
+    "read-only": "READ_ONLY",
+    "failed-logins": "logins",
+    "lock-wait": "locks",
+}
+# Any other diagnosis must name the fault's own type. A flapping link is a partition while it is down.
+KINDS_BY_DIAGNOSIS = {"partition": ("partition", "cut", "flapping"), "isolate-peers": ("isolate-peers", "one-way")}
 EFFECTS_BY_DIAGNOSIS = {
     **dict.fromkeys(("kill", "crash", "stop", "restart", "crash-loop", "rolling-restart"), ("exit",)),
-    **dict.fromkeys(("partition", "isolate-peers", "isolate-pd", "one-way", "flapping"), ("cut",)),
-    **dict.fromkeys(("loss", "latency"), ("slow network",)),
     **dict.fromkeys(("pause", "client-paused"), ("freeze",)),
     "eviction": ("eviction",),
     "cpu": ("cpu",),
@@ -47,6 +41,7 @@ EFFECTS_BY_DIAGNOSIS = {
 
 def check_quorum(history: History, _setup: Setup) -> Iterator[str]:
     """Without `--allow-quorum-loss`, no sequence of allowed injections loses quorum."""
+    yield from (KEPT for request in history.requests if request.refusal.startswith("QUORUM"))
     for loss in history.quorum_losses:
         causes = _list_causes_of(loss, history)
         if not causes:
@@ -73,13 +68,16 @@ def _must_be_known(cause: Cause, request: Request) -> bool:
 
 def check_safe_faults_are_allowed(history: History, setup: Setup) -> Iterator[str]:
     """A guard that refuses everything keeps the first promise too."""
-    requests = [request for request in history.requests if not request.is_probe]
-    causes = [cause for cause in history.causes if not (cause.request and cause.request.is_probe)]
-    if len(requests) != 1 or causes or history.bad_links or setup.members < 3:
+    if not history.requests or setup.members < 3:
         return
-    (request,) = requests
+    request, *others = sorted(history.requests, key=lambda each: each.asked)
+    disturbances = [each.asked for each in others] + [each.began for each in history.bad_links]
+    disturbances += [cause.began for cause in history.causes if cause.request is not request]
+    if any(at <= request.answered for at in disturbances):
+        return
+    yield KEPT
     if request.refusal.startswith(("QUORUM", "CONFLICT", "STALE", "CANNOT_CHECK")) and "zone" not in request.refusal:
-        yield f"the only fault on a healthy cluster was refused: {request.refusal}"
+        yield f"the first fault on a healthy cluster was refused: {request.refusal}"
 
 
 def check_revert(history: History, _setup: Setup) -> Iterator[str]:
@@ -91,6 +89,8 @@ def check_revert(history: History, _setup: Setup) -> Iterator[str]:
         for cause in history.causes:
             is_included = cause.request is not None and ids <= set(cause.request.ids)
             is_left = is_included and cause.is_active_during(command.began, command.ended)
+            if is_included and cause.began < command.began < cause.ended:
+                yield KEPT
             if is_left and not _has_warned(command, cause):
                 yield f"`revert` of {command.user} exited with 0 at {command.ended:.1f}s, and left {cause}"
 
@@ -106,12 +106,13 @@ def check_expiry(history: History, _setup: Setup) -> Iterator[str]:
     for cause in history.causes:
         if cause.request is None:
             continue
-        deadline = cause.began + cause.request.duration_s + REVERT_S
+        expires = min(cause.began, cause.request.called) + cause.request.duration_s
+        # A timer starts when the call arrives. Otherwise, a call that arrives after the expiry is reverted at once.
+        deadline = (cause.began + cause.request.duration_s if cause.has_timer else max(cause.began, expires)) + REVERT_S
         if cause.kind in ("stop", "restart"):
             deadline += 30  # the grace period of the shutdown
         if not cause.has_timer:  # It needs the watchdog, and the watchdog needs the machine and its link.
             user = cause.request.user
-            expires = cause.request.asked + cause.request.duration_s
             links = [link for link in history.bad_links if link.user == user]
             # While a step has left the user without a watchdog, no process exists that could revert the fault.
             for gap in sorted([*links, *list_unattended(history, cause.request)], key=lambda gap: gap.began):
@@ -120,27 +121,33 @@ def check_expiry(history: History, _setup: Setup) -> Iterator[str]:
                     deadline = max(deadline, gap.ended + max(LINK_RECOVERY_S, retry_s))
             if any(off.user == user and cause.request.asked <= off.began < deadline for off in history.power_offs):
                 continue
+        yield KEPT
         if min(cause.ended, history.ended) > deadline:
             yield f"{cause} was due to end by {deadline:.1f}s, but lasted until {cause.ended:.1f}s"
 
 
+def check_secrecy(history: History, _setup: Setup) -> Iterator[str]:
+    """Nobody sees what a game master has injected."""
+    for listing, cause, shown in _list_foreign_faults(history):
+        if cause.request.is_secret and listing.ended < cause.request.asked + cause.request.duration_s:
+            yield f"{listing.user} was shown the secret {cause}" if (cause.kind, cause.server) in shown else KEPT
+
+
 def check_listings(history: History, _setup: Setup) -> Iterator[str]:
-    """Everyone sees another user's fault, with its owner. Nobody sees what a game master has injected."""
-    for listing in history.listings:
-        for cause in history.causes:
-            if cause.request is None or cause.request.user == listing.user or cause.kind == "restart":
-                continue
-            expires = cause.request.asked + cause.request.duration_s
-            is_secret = cause.request.is_secret
-            if not cause.is_active_during(listing.began - LISTING_S, listing.ended):
-                continue
+    """Everyone sees another user's fault, with its owner."""
+    for listing, cause, shown in _list_foreign_faults(history):
+        is_listed = (cause.kind, cause.server) in shown or (cause.request.is_secret and ("hidden", "hidden") in shown)
+        if listing.is_complete and not _may_be_late(listing, history):
+            yield KEPT if is_listed else f"{listing.user} was not shown {cause} at {listing.ended:.1f}s"
+
+
+def _list_foreign_faults(history: History) -> Iterator[tuple[Listing, Cause, list[tuple[str, str]]]]:
+    """Pair each listing with each active fault of another user, and with the types and targets listed for that user."""
+    for listing, cause in product(history.listings, history.causes):
+        is_foreign = cause.request is not None and cause.request.user != listing.user and cause.kind != "restart"
+        if is_foreign and cause.is_active_during(listing.began - LISTING_S, listing.ended):
             shown = [(kind, target) for kind, target, owner in listing.faults if owner.startswith(cause.request.user)]
-            is_named = (cause.kind, cause.server) in shown
-            if is_secret and is_named and listing.ended < expires:
-                yield f"{listing.user} was shown the secret {cause}"
-            is_listed = is_named or (is_secret and ("hidden", "hidden") in shown)
-            if not is_listed and listing.is_complete and not _may_be_late(listing, history):
-                yield f"{listing.user} was not shown {cause} at {listing.ended:.1f}s"
+            yield listing, cause, shown
 
 
 def _may_be_late(listing: Listing, history: History) -> bool:
@@ -153,13 +160,13 @@ def _may_be_late(listing: Listing, history: History) -> bool:
 def check_causes(history: History, _setup: Setup) -> Iterator[str]:
     """A cause that is stated with confidence is real."""
     for statement in history.statements:
-        if statement.is_confident and not _is_real(statement, history):
-            place = ",".join(statement.servers)
-            yield f"{statement.user} was told of {statement.fault} on {place} at {statement.at:.1f}s"
+        if statement.is_confident:
+            told = f"{statement.user} was told of {statement.fault} on {','.join(statement.servers)}"
+            yield KEPT if _is_real(statement, history) else f"{told} at {statement.at:.1f}s"
 
 
 def _is_real(statement: Statement, history: History) -> bool:
-    since = statement.opened - AFTERMATH_S
+    since = statement.opened - NAMING_S
     causes = [cause for cause in history.causes if cause.began <= statement.at and cause.recovered >= since]
     if statement.fault == "quorum-loss":
         is_pd = statement.servers == ("pd",)
@@ -174,7 +181,8 @@ def _is_real(statement: Statement, history: History) -> bool:
     if statement.fault == "endpoint-down":
         return any(statement.opened - NOTICE_S <= at <= statement.at for at in history.proxy_refusals)
     effects = EFFECTS_BY_DIAGNOSIS.get(statement.fault, ())
-    servers = {cause.server for cause in causes if cause.effect in effects}
+    kinds = KINDS_BY_DIAGNOSIS.get(statement.fault, (statement.fault,))
+    servers = {cause.server for cause in causes if cause.effect in effects or cause.kind in kinds}
     if statement.fault == "eviction":
         servers |= {store for store, at in history.slow_evictions.items() if at <= statement.at}
     return set(statement.servers) <= servers
@@ -185,90 +193,38 @@ def check_failures_are_named(history: History, _setup: Setup) -> Iterator[str]:
     failures = [cause for cause in history.causes if cause.kind in COMPLETE_FAILURES]
     blind_at: dict[str, float] = {}  # While no server responds, the console's link may be the cause.
     for frame in history.frames:
-        if frame.is_blind:
+        if frame.is_blind or frame.has_bad_link(history):
             blind_at[frame.user] = frame.at
-        if frame.is_blind or any(link.user == frame.user for link in history.bad_links):
             continue
         # A suspended console observes nothing, so its time to notice a failure starts when it resumes.
         resumed = [each.ended for each in history.suspensions if each.user == frame.user and each.began < frame.at]
         for cause in failures:
             visible_at = max(cause.began, blind_at.get(frame.user, 0.0), *resumed)
             is_due = frame.opened < cause.began and visible_at + NAMING_S < frame.at < cause.ended
-            if is_due and cause.server not in frame.named:
-                yield f"{frame.user} was not told of {cause} at {frame.at:.1f}s"
+            if is_due:
+                missed = f"{frame.user} was not told of {cause} at {frame.at:.1f}s"
+                yield KEPT if cause.server in frame.named else missed
 
 
 def check_healthy_cluster(history: History, _setup: Setup) -> Iterator[str]:
     """A healthy cluster opens no incident."""
+    if any(_is_healthy(history, frame.at) for frame in history.frames):
+        yield KEPT
     for statement in history.statements:
         at = statement.opened
         if statement.servers == ("cluster",) and any(
             0 <= at - slow_at <= SLOWDOWN_NOTICE_S for slow_at in history.slowdowns
         ):
             continue
-        if not any(cause.began <= at + 0.1 < cause.recovered + AFTERMATH_S for cause in history.causes):
+        if _is_healthy(history, at + 0.1):
             place = ",".join(statement.servers)
             yield f"{statement.user} got an incident at {at:.1f}s on a healthy cluster: {statement.fault} on {place}"
 
 
-def check_verdicts(history: History, _setup: Setup) -> Iterator[str]:
-    """A PASS means that clients met the objective, and that no checked write was lost."""
-    for command in history.commands:
-        if command.words[:2] != ("cluster", "test") or not command.output:
-            continue
-        result = json.loads(command.output)
-        causes = [cause for cause in history.causes if cause.began < command.ended]
-        injected = [cause for cause in causes if cause.request and cause.request.user == command.user]
-        is_undisturbed = len(injected) == len(causes) and not history.has_lost_writes
-        verdicts = set()  # of the scenarios that ran
-        for scenario in result["scenarios"]:
-            tested = [cause for cause in injected if cause.server in scenario["servers"]]
-            if not tested:
-                if scenario["result"] == "PASS":
-                    yield f"{scenario['name']} passed without a fault"
-                continue
-            verdicts.add(scenario["result"])
-            last_run = [cause for cause in injected if cause.request is tested[-1].request]
-            began, ended = last_run[0].began, min(cause.ended for cause in last_run)
-            seconds = measure_disruption(history.client_requests, began, ended, by_series=not is_undisturbed)
-            must_agree = scenario["result"] == "PASS" or (scenario["result"] == "FAIL" and is_undisturbed)
-            if must_agree and (contradiction := describe_contradiction(scenario, seconds, result["rto_s"])):
-                yield contradiction
-        if verdicts == {"PASS"} and any(at < command.ended for at in history.lost_write_reads):
-            yield "every scenario that ran passed, although the check read a key that had lost a write"
+def _is_healthy(history: History, at: float) -> bool:
+    return not any(cause.began <= at < cause.recovered + AFTERMATH_S for cause in history.causes)
 
 
 def check_errors(history: History, _setup: Setup) -> Iterator[str]:
     """Neither the console nor the simulator raises an exception."""
-    yield from history.errors
-
-
-CHECKERS: tuple[Callable[[History, Setup], Iterator[str]], ...] = (
-    check_errors,
-    check_quorum,
-    check_safe_faults_are_allowed,
-    check_revert,
-    check_expiry,
-    check_requested_reverts,
-    check_watchdog_is_replaced,
-    check_overdue_is_reported,
-    check_not_applied,
-    check_crashing_servers,
-    check_injections_finish,
-    check_faults_are_accepted,
-    check_listings,
-    check_causes,
-    check_failures_are_named,
-    check_healthy_cluster,
-    check_verdicts,
-    check_outage_floor,
-    check_impact_figures,
-    check_periods,
-    check_views,
-)
-
-
-def find_violations(history: History, setup: Setup) -> dict[str, str]:
-    """Return the first violation that each checker finds, by the checker's name."""
-    first_violations = {checker.__name__: next(checker(history, setup), "") for checker in CHECKERS}
-    return {name: violation for name, violation in first_violations.items() if violation}
+    yield from (KEPT, *history.errors)

@@ -15,9 +15,9 @@ from console.session.clients.own_reads import ReadingSupervisor
 from console.session.simulation import world_clients
 from console.sim.physics.kernel.event_queue import run_on_event_loop
 from console.sim.physics.pd.member import CLIENT_PORT
-from console.sim.physics.sql.errors import SqlError
+from console.sim.physics.sql.errors import ErrorCode, SqlError
 from console.sim.physics.sql.layer import BALANCER_HOST
-from console.sim.physics.sql.session import TidbSession
+from console.sim.physics.sql.session import Login, TidbSession
 from console.sim.physics.sql.tables import APP_TABLE
 from console.sim.physics.world import World
 from console.sim.wire.http import MetricsPage
@@ -26,40 +26,41 @@ from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tidb import TidbStatusPort
 from console.tikv import timestamp_client
 
+from .apps import APPS, FAILING_SHARE, READ, SHOP, App, AppEvents
 from .history import ClientRequest, History
 from .lab import SharedLab
 from .network import CLOSING_STATES
 from .plan import Setup
-from .sql_outages import SqlOutages
 
-CONNECTIONS = 4
-ROWS = 50
-THINK_S = (0.2, 0.8)
 BURST_S = 12.0  # A bursty client is busy and quiet in turn for this long.
 QUIET_FACTOR = 8
 BATCH_SESSIONS = 3
 BATCH_STATEMENT_S = (3, 25)
-WRITE = f"UPDATE {APP_TABLE} SET v = %s WHERE k = %s"
-READ = f"SELECT v FROM {APP_TABLE} WHERE k = %s"
+BATCH_LOGIN = Login("batch", "batch")
+SCAN = f"SELECT COUNT(*) FROM {APP_TABLE}"
 
 
 class AppClients:
-    """An app that the console sees only through TiDB."""
+    """The apps, which the console sees only through TiDB. Only the shop reconnects after a failed statement."""
 
     def __init__(
-        self, world: World, setup: Setup, outages: SqlOutages, history: History, is_watched: Callable[[], bool]
+        self, world: World, setup: Setup, events: AppEvents, history: History, is_watched: Callable[[], bool]
     ) -> None:
-        self._outages = outages
+        self._events = events
         self._requests = history.app_requests
+        self._failed_connections = history.failed_connections
         self._statements = set()
         self._is_watched = is_watched
         self._world = world
         self._setup = setup
         self._rng = world.kernel.chance("app")
         self._scan_seconds = Counter()  # by TiDB process and store
+        self._apps = [SHOP, *(APPS[name] for name in setup.other_apps)]
+        for app in self._apps[1:]:
+            world.sql.shared.catalog.create_table(app.table)
 
     async def run(self) -> None:
-        clients = [self._keep_connected() for _ in range(CONNECTIONS)]
+        clients = [self._keep_connected(app) for app in self._apps for _ in range(app.connections)]
         self._add_metrics()
         if self._setup.has_batch_jobs:
             clients.append(self._run_batch_jobs())
@@ -69,51 +70,74 @@ class AppClients:
         async with asyncio.timeout(self._setup.client_timeout_s):
             return await run_on_event_loop(work, lambda: None, asyncio.sleep)
 
-    async def _keep_connected(self) -> None:
+    async def _keep_connected(self, app: App) -> None:
         while True:
-            with contextlib.suppress(SqlError, TimeoutError):
-                await self._use_connection(await self._call(self._world.sql.connect(BALANCER_HOST)))
+            if app.name not in self._events.stopped:
+                with contextlib.suppress(SqlError, TimeoutError):
+                    await self._use_connection(app, await self._log_in(app))
             await asyncio.sleep(self._setup.client_backoff_s)
 
-    async def _use_connection(self, session: TidbSession) -> None:
-        if self._outages.rejects_logins:
-            self._outages.failed_logins[session.connection.server.server_id] += 1
-            now = self._world.now
-            self._requests.append(ClientRequest(now, now, has_failed=True, is_server_error=True, is_login=True))
-        else:
-            await self._think()
-        while not self._outages.rejects_logins:
-            statement = asyncio.create_task(self._execute(session))
+    async def _log_in(self, app: App) -> TidbSession:
+        attempt = ClientRequest(self._world.now, has_failed=True, app=app.name)
+        self._failed_connections.append(attempt)  # It may hang until the simulation ends.
+        try:
+            session = await self._call(self._world.sql.connect(BALANCER_HOST, app.login))
+        except (SqlError, TimeoutError) as error:
+            attempt.ended = now = self._world.now
+            if isinstance(error, SqlError) and error.code is ErrorCode.ACCESS_DENIED:
+                login = ClientRequest(now, now, has_failed=True, is_server_error=True, is_login=True, app=app.name)
+                self._requests.append(login)
+            raise
+        self._failed_connections.remove(attempt)
+        return session
+
+    async def _use_connection(self, app: App, session: TidbSession) -> None:
+        await self._think(app)
+        while app.name not in self._events.stopped | self._world.sql.shared.users_with_wrong_password:
+            statement = asyncio.create_task(self._send_request(app, session))
             self._statements.add(statement)
             await asyncio.wait([statement], timeout=self._setup.client_timeout_s)
             if not statement.done():  # TiDB finishes a statement even if its client has given up.
                 statement.add_done_callback(lambda _: setattr(session.connection, "is_closed", True))
                 return
-            if not statement.result():
+            request = statement.result()
+            if request.has_failed and (app is SHOP or not request.is_server_error):
                 break
-            await self._think()
+            await self._think(app)
         session.connection.is_closed = True
 
-    async def _execute(self, session: TidbSession) -> bool:
-        row = self._rng.randrange(ROWS)
-        statement = self._rng.choice(((WRITE, ("order", row)), (READ, (row,))))
-        request = ClientRequest(self._world.now)
+    async def _send_request(self, app: App, session: TidbSession) -> ClientRequest:
+        def execute(*statement) -> Coroutine:
+            return run_on_event_loop(self._world.sql.execute(session, *statement), lambda: None, asyncio.sleep)
+
+        statements = app.draw_request(self._rng)
+        if app.name in self._events.with_failing_query and self._rng.random() < FAILING_SHARE:
+            statements = [(READ.format(f"{app.name}.missing"), (0,))]
+        request = ClientRequest(self._world.now, app=app.name)
         self._requests.append(request)
         try:
-            await run_on_event_loop(self._world.sql.execute(session, *statement), lambda: None, asyncio.sleep)
+            for statement in statements:
+                if request.is_abandoned:  # Its client has gone, and never commits.
+                    request.has_failed = True
+                    break
+                await execute(*statement)
+                request.is_abandoned = self._world.now - request.began > (self._setup.client_timeout_s or math.inf)
         except SqlError as error:
             request.has_failed, request.is_server_error = True, bool(error.code.error_class)
         request.ended = self._world.now
-        request.is_abandoned = request.ended - request.began > (self._setup.client_timeout_s or math.inf)
-        return not request.has_failed
+        if request.is_server_error and session.began_at is not None:
+            with contextlib.suppress(SqlError):
+                await execute("ROLLBACK")
+        return request
 
-    async def _think(self) -> None:
-        if self._setup.traffic == "idle":
+    async def _think(self, app: App) -> None:
+        traffic = self._setup.traffic if app is SHOP else "steady"
+        if traffic == "idle":
             await asyncio.Event().wait()
         while not self._is_watched():  # noqa: ASYNC110 - statements that nobody sees only cost time
             await asyncio.sleep(1)
-        is_quiet = self._setup.traffic == "bursty" and self._world.now // BURST_S % 2
-        await asyncio.sleep(self._rng.uniform(*THINK_S) * (QUIET_FACTOR if is_quiet else 1))
+        is_quiet = traffic == "bursty" and self._world.now // BURST_S % 2
+        await asyncio.sleep(self._rng.uniform(*app.think_s) * (QUIET_FACTOR if is_quiet else 1))
 
     async def _run_batch_jobs(self) -> None:
         while True:
@@ -123,15 +147,17 @@ class AppClients:
     async def _run_scan(self) -> None:
         """Log in, and count a long scan in TiDB's metrics. The simulator has no slow statements."""
         with contextlib.suppress(SqlError, TimeoutError):
-            connection = (await self._call(self._world.sql.connect(BALANCER_HOST))).connection
+            session = await self._call(self._world.sql.connect(BALANCER_HOST, BATCH_LOGIN))
+            connection = session.connection
             server, counters = connection.server, connection.server.counters
             began = self._world.now
             counters.in_flight += 1
-            for _ in range(self._rng.randint(*BATCH_STATEMENT_S)):
-                await asyncio.sleep(1)
-                store = self._rng.choice(list(self._world.stores))
-                counters.store_requests[store] += 1
-                self._scan_seconds[server.server_id, store] += 1
+            with session.track_statement(SCAN, APP_TABLE):
+                for _ in range(self._rng.randint(*BATCH_STATEMENT_S)):
+                    await asyncio.sleep(1)
+                    store = self._rng.choice(list(self._world.stores))
+                    counters.store_requests[store] += 1
+                    self._scan_seconds[server.server_id, store] += 1
             counters.in_flight -= 1
             counters.statements += 1
             counters.seconds += self._world.now - began
@@ -142,7 +168,6 @@ class AppClients:
 
         def render_with_scans(port: TidbStatusPort) -> str:
             page = MetricsPage()
-            page.add_sample("tidb_server_handshake_error_total", self._outages.failed_logins[port._server.server_id])
             for (server_id, store), seconds in self._scan_seconds.items():
                 if server_id == port._server.server_id:
                     labels = {"scope": "false", "store": str(store), "type": "Cop"}

@@ -73,19 +73,28 @@ class Failures:
             if lost := await self._roll_back_writes():
                 self._truth.history.has_lost_writes = True
                 break
-        read, commit = TidbSession.read, world.raw.commit
+        read, commit_transaction, commit = TidbSession.read, TidbSession.commit, world.raw.commit
+        readers = set()  # the transactions that have read one of those keys
 
         async def read_and_record(session: TidbSession, key: bytes, *, is_stale: bool = False) -> bytes | None:
             value = await read(session, key, is_stale=is_stale)
             if key in lost and not is_stale and session.began_at is None:
                 self._truth.history.lost_write_reads.append(world.now)
+            elif key in lost and not is_stale:
+                readers.add((session.id, session.began_at))
             return value
+
+        async def commit_and_record(session: TidbSession) -> None:
+            has_read = (session.id, session.began_at) in readers
+            await commit_transaction(session)
+            if has_read:
+                self._truth.history.lost_write_reads.append(world.now)
 
         def overwrite(region, key: bytes, value: bytes | None) -> None:
             lost.discard(key)
             commit(region, key, value)
 
-        TidbSession.read, world.raw.commit = read_and_record, overwrite
+        TidbSession.read, TidbSession.commit, world.raw.commit = read_and_record, commit_and_record, overwrite
 
     async def _roll_back_writes(self) -> set[bytes]:
         committed = self._world.raw.committed

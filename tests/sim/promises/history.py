@@ -6,6 +6,8 @@ import math
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+KEPT = ""  # A checker yields this for a case that has exercised its promise, and a sentence if the case has broken it.
+
 
 @dataclass(eq=False)
 class Request:
@@ -158,6 +160,7 @@ class ClientRequest:
     is_server_error: bool = False  # TiDB counted the failure.
     is_login: bool = False
     is_abandoned: bool = False  # TiDB finished it after its client had given up.
+    app: str = "shop"
 
 
 class ShownPeriod(NamedTuple):
@@ -178,11 +181,16 @@ class Frame:
     at: float
     periods: list[ShownPeriod] = field(default_factory=list)
     stalled_s_by_view: dict[str, float | None] = field(default_factory=dict)  # None if it shows no ongoing stall
+    app_down_s_by_view: dict[str, float | None] = field(default_factory=dict)  # if the header names apps instead
     severities: tuple[str, ...] = ()  # of the open incidents
     named: frozenset[str] = frozenset()  # the servers in the open incidents
+    down_apps_by_view: dict[str, frozenset[str]] = field(default_factory=dict)
     is_header_critical: bool = False
     is_green: bool = True
     is_blind: bool = False  # It said that the state is unknown.
+
+    def has_bad_link(self, history: History) -> bool:
+        return any(link.user == self.user and link.began <= self.at <= link.ended for link in history.bad_links)
 
 
 @dataclass
@@ -203,7 +211,9 @@ class History:
     crash_periods: list[CrashPeriod] = field(default_factory=list)
     markers: dict[str, Span] = field(default_factory=dict)  # the owner and first write, by injection ID
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
+    check_requests: list[ClientRequest] = field(default_factory=list)  # of the data check in `cluster test`
     app_requests: list[ClientRequest] = field(default_factory=list)  # as TiDB ran them, even after a client timeout
+    failed_connections: list[ClientRequest] = field(default_factory=list)  # of the apps, even if TiDB never saw them
     slowdowns: list[float] = field(default_factory=list)  # seconds in which host noise took half of the capacity
     proxy_refusals: list[float] = field(default_factory=list)  # when it had no backend, although a TiDB was serving
     killed_reverts: int = 0

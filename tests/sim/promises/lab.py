@@ -21,10 +21,12 @@ from console.model.fault_types import FAULTS
 from console.model.platform import DEFAULT_PLATFORM, PlatformError, import_platform
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.sim.evaluate.engine_view import read_container_facts
+from console.sim.evaluate.helper_fault import HelperFault, find_addresses
+from console.sim.evaluate.staged_changes import Act, UnstageableError
+from console.sim.evaluate.staged_faults import ACT_BY_NAME, STAGED_FAULTS
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.physics.kernel.event_queue import SimOperation, run_on_event_loop
-from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.world import World
 from console.sim.sql_driver import SimulatedConnection
 from console.util.structs import replace
@@ -36,15 +38,7 @@ from .truth import Truth
 REQUEST: contextvars.ContextVar[Request | None] = contextvars.ContextVar("request", default=None)
 CALL_TIMEOUT_S = 10.0
 TIMER_MARGIN_S = 10.0
-# The effect of each network fault, and its arguments for the fault helper.
-NETWORK_FAULTS = {
-    "partition": ("cut", "drop both all"),
-    "isolate-peers": ("cut", "drop both {peers}"),
-    "one-way": ("cut", "drop in {peers}"),
-    "flapping": ("cut", "flap {on:g} {off:g}"),
-    "loss": ("slow network", "loss both {percent:g}"),
-    "latency": ("slow network", "netem delay {delay:g}ms {jitter:g}ms"),
-}
+UNUSED_ADDRESS = "192.0.2.1"  # A server without peers is partitioned from this one.
 
 
 @dataclass
@@ -57,8 +51,8 @@ class HeldFault:
 class SharedPlatform(Platform):
     def __init__(self, truth: Truth) -> None:
         kinds = [kind for kind in load_platform().kinds.values() if kind.is_platform_independent]
-        kinds += [_NetworkFault(FAULTS[word]) for word in NETWORK_FAULTS]
-        super().__init__([*kinds, _DiskHang(FAULTS["disk-hang"]), _CpuLimit(FAULTS["cpu"])])
+        held = {name for name, fault in STAGED_FAULTS.items() if fault.effect} - {kind.spec.kind for kind in kinds}
+        super().__init__([*kinds, *(_SPECIAL_KINDS.get(name, _HeldKind)(FAULTS[name]) for name in held)])
         self.truth = truth
         self.held_faults: dict[str, HeldFault] = {}  # by injection ID
         self._facts: tuple[int, list[InstanceFacts]] = (-1, [])
@@ -226,14 +220,21 @@ async def _time_out(seconds: float) -> AsyncIterator[None]:
 class _HeldKind(FaultKind):
     """A fault that lasts until it is reverted, its timer runs out, or its target exits."""
 
-    ends_by_itself = True
+    ends_by_itself = ends_with_process = True
 
-    def get_effect(self) -> str:
-        raise NotImplementedError
+    def get_act(self) -> Act:
+        return ACT_BY_NAME[self.spec.kind]
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
         """Apply the fault, and return the function that removes it."""
-        raise NotImplementedError
+        act = self.get_act()
+        addresses = {group: each or UNUSED_ADDRESS for group, each in find_addresses(world, target).items()}
+        try:
+            if isinstance(act, HelperFault):
+                return act.hold(world, target, undo["id"], {**addresses, **undo["params"]})
+            return act(world, [target], 1.0)
+        except UnstageableError as error:
+            raise EngineRefusalError(409, str(error)) from error
 
     async def plan(self, lab: SharedLab, target: InstanceFacts, spec: InjectionSpec) -> dict:
         return {**build_undo(target), "id": spec.id, "params": dict(spec.params), "seconds": spec.duration_s}
@@ -254,7 +255,8 @@ class _HeldKind(FaultKind):
 
         with world.kernel.change():
             remove = self.hold(world, target, undo)
-            cause = platform.truth.add_cause(self.spec.kind, self.get_effect(), target, REQUEST.get(), is_present)
+            effect = STAGED_FAULTS[self.spec.kind].effect
+            cause = platform.truth.add_cause(self.spec.kind, effect, target, REQUEST.get(), is_present)
             cause.has_timer = self.ends_by_itself
             platform.held_faults[undo["id"]] = HeldFault(cause, remove, is_present)
 
@@ -276,28 +278,14 @@ class _HeldKind(FaultKind):
         return await check_running(lab, undo)
 
 
-class _NetworkFault(_HeldKind):
-    ends_with_process = True
-
-    def get_effect(self) -> str:
-        return NETWORK_FAULTS[self.spec.kind][0]
-
-    def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
-        peers = [each for each in world.engine.containers.values() if type(each.process) is type(target.process)]
-        addresses = ",".join(peer.address for peer in peers if peer is not target and peer.address) or "192.0.2.1"
-        arguments = NETWORK_FAULTS[self.spec.kind][1].format(peers=addresses, **undo["params"])
-        result = run_chx(world, target, ["chx", "hold", undo["id"], "600", *arguments.split()])
-        if result.code:
-            raise EngineRefusalError(409, result.err)
-        return result.on_finish
+class _Partition(_HeldKind):
+    def get_act(self) -> Act:
+        return ACT_BY_NAME["cut"]  # A disconnected Docker network would have no timer.
 
 
 class _DiskHang(_HeldKind):
     slows_store = True
     ends_with_process = False
-
-    def get_effect(self) -> str:
-        return "disk"
 
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
         return world.hang_disk(target)
@@ -311,9 +299,9 @@ class _CpuLimit(_HeldKind):
     slows_store = True
     ends_by_itself = ends_with_process = False
 
-    def get_effect(self) -> str:
-        return "cpu"
-
     def hold(self, world: World, target: SimContainer, undo: dict) -> Callable[[], object]:
         target.limits.cpu_quota = int(1000 * undo["params"]["percent"])
         return partial(setattr, target.limits, "cpu_quota", 0)
+
+
+_SPECIAL_KINDS = {"partition": _Partition, "disk-hang": _DiskHang, "cpu": _CpuLimit}

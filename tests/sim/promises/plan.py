@@ -3,31 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
+
+from console.sim.evaluate.staged_faults import STAGED_FAULTS
 
 WARM_UP_S = 40.0  # No step is earlier.
 USERS = ("alice", "bob", "carol")
 FAULTS = (
-    "kill",
-    "pause",
-    "stop",
-    "restart",
-    "crash-loop",
-    "partition",
-    "isolate-peers",
-    "one-way",
-    "flapping",
-    "disk-hang",
-    "loss percent=5",
-    "loss percent=30",
-    "latency delay=50",
-    "cpu",
+    *(f"{name} {params}".strip() for name, fault in STAGED_FAULTS.items() if fault.effect for params in fault.variants),
     "game-master",
 )
 COMMON_FAULTS = ("kill", "pause", "partition")
 FAILURES = ("crash", "freeze", "cut")
 SQL_OUTAGES = ("WRITE_CONFLICT", "NO_SUCH_TABLE", "READ_ONLY", "hang", "gradual-hang", "logins")
+APP_OUTAGES = ("revoke-privilege", "rename-table", "rotate-password", "lock-rows")
+HARMLESS_APP_EVENTS = ("stop", "break-one-query")
+BUSY_APPS = ("tracking", "billing", "mailer")
+APPS_SHARE = 0.3  # of the seeds that have TiDB, and neither a dashboard nor a test
 LINKS = ("slow", "lossy", "cut")
 SCENARIOS = ("store-kill", "store-pause", "pd-leader-kill", "tidb-kill", "tidb-pause", "tidb-partition", "zone-kill")
 # How often each action is chosen. A seed leaves some out entirely, which makes rare combinations of the others likely.
@@ -63,6 +56,7 @@ class Setup:
     limit: int  # `safety.limit`
     remote_users: tuple[str, ...]  # They reach one address of each server, over a link that can fail.
     old_users: tuple[str, ...]  # They write the markers of 0.10.0.
+    other_apps: tuple[str, ...] = ()  # They run beside the shop.
 
     def list_servers(self) -> list[str]:
         counts = {"tikv": self.stores, "pd": self.members, "tidb": self.tidb}
@@ -94,11 +88,27 @@ class Plan:
 def generate_plan(seed: int) -> Plan:
     from .mishaps import add_mishap  # It imports this module.
 
-    return add_mishap(generate_base_plan(seed), Random(f"mishap {seed}"))
+    plan = add_mishap(_generate_base_plan(seed), Random(f"mishap {seed}"))
+    return _add_apps(plan, Random(f"apps {seed}"))
 
 
-def generate_base_plan(seed: int) -> Plan:
-    """Return a seed's plan without a mishap. Tests pin seeds, so changing the order of these draws voids them."""
+def _add_apps(plan: Plan, rng: Random) -> Plan:
+    """Sometimes add apps, events that affect them, and a dashboard. A plan that already watches clients is kept."""
+    is_watched = any(step.action in ("dashboard", "test") or "--watch" in step.words for step in plan.steps)
+    if not plan.setup.tidb or is_watched or rng.random() > APPS_SHARE:
+        return plan
+    apps = rng.sample(BUSY_APPS, rng.randint(2, 3))
+    opened = WARM_UP_S + rng.choice((0, 200))  # during the other steps, or usually after them
+    steps = [Step(opened, "oncall", "dashboard", (rng.choice(("busy", "idle")),), 90)]
+    events = (APP_OUTAGES, HARMLESS_APP_EVENTS, (*APP_OUTAGES, *HARMLESS_APP_EVENTS))
+    for app, choices in zip(apps, events, strict=False):
+        words = (rng.choice(choices), app)
+        steps.append(Step(opened + rng.randint(5, 35), "", "app-event", words, rng.choice((5, 25, 40, 40))))
+    setup = replace(plan.setup, other_apps=(*apps, "cron"))
+    return Plan(setup, tuple(sorted((*plan.steps, *steps), key=lambda step: step.at)))
+
+
+def _generate_base_plan(seed: int) -> Plan:
     rng = Random(seed)
     users = USERS[: rng.choice((1, 2, 2, 3))]
     setup = _generate_setup(seed, rng, users)

@@ -5,11 +5,12 @@ Like those in `checkers.py`, they import nothing from the console.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
 
 from .duty import UNDO_S, choose_retry_limit, find_gap, find_replacement_deadline, is_covered, list_unattended
-from .history import Cause, History, Request, Span
+from .history import KEPT, Cause, History, Request, Span
 from .plan import Setup
 
 SHUTDOWN_S = 30.0  # A server cannot be started before its graceful shutdown has ended.
@@ -27,6 +28,8 @@ def check_requested_reverts(history: History, _setup: Setup) -> Iterator[str]:
             continue
         requested = _find_first_revert_request(history, cause.request)
         deadline = _find_revert_deadline(history, cause, requested)
+        if deadline < math.inf:
+            yield KEPT
         if min(cause.ended, history.ended) > deadline:
             yield (
                 f"the revert of {cause} was requested at {requested:.1f}s and due by {deadline:.1f}s,"
@@ -73,6 +76,8 @@ def check_watchdog_is_replaced(history: History, _setup: Setup) -> Iterator[str]
             continue
         starts = [each.began for each in history.watchdogs if each.user == loss.user]
         is_needed = any(cause.is_active_during(loss.began, deadline) for cause in _list_faults(history, loss.user))
+        if is_needed:
+            yield KEPT
         if is_needed and not any(loss.began <= began <= deadline for began in starts):
             yield f"{loss.user} lost a watchdog at {loss.began:.1f}s, and no console replaced it by {deadline:.1f}s"
 
@@ -84,13 +89,16 @@ def _list_faults(history: History, user: str) -> list[Cause]:
 def check_overdue_is_reported(history: History, _setup: Setup) -> Iterator[str]:
     """`injections` and `status` fail, and name the watchdog, if a fault is overdue because it was killed."""
     for command in history.commands:
-        if command.words[0] not in ("injections", "status") or (command.code and "watchdog" in command.errors):
+        if command.words[0] not in ("injections", "status"):
             continue
         losses = [each for each in history.watchdog_losses if each.user == command.user and each.signal == "KILL"]
         for cause in _list_faults(history, command.user):
             gaps = [find_gap(history, loss, cause.request) for loss in losses if cause.request.asked <= loss.began]
             is_overdue = max(cause.began, _find_expiry(cause.request) + OVERDUE_S) < command.began < cause.ended
-            if is_overdue and any(gap.began < command.began < gap.ended for gap in gaps):
+            if not is_overdue or not any(gap.began < command.began < gap.ended for gap in gaps):
+                continue
+            yield KEPT
+            if not (command.code and "watchdog" in command.errors):
                 yield (
                     f"`{command.words[0]}` of {command.user} exited with {command.code} at {command.ended:.1f}s,"
                     f" and did not report that {cause} is overdue without a watchdog"
@@ -99,6 +107,7 @@ def check_overdue_is_reported(history: History, _setup: Setup) -> Iterator[str]:
 
 def check_not_applied(history: History, _setup: Setup) -> Iterator[str]:
     """A fault that is active, or takes effect later, is never reported as not applied."""
+    yield from (KEPT for each in history.requests if each.refusal.startswith(("NOT_APPLIED", "MAY_BE_ACTIVE")))
     for cause in history.causes:
         request = cause.request
         if request is not None and request.refusal.startswith("NOT_APPLIED") and cause.ended > request.answered:
@@ -113,12 +122,15 @@ def check_crashing_servers(history: History, _setup: Setup) -> Iterator[str]:
     for period in history.crash_periods:
         faults = {each.request for each in history.causes if each.server == period.server and each.began < period.ended}
         reverts = [each for each in history.revert_requests if period.began <= each.at < period.ended]
+        if period.starts:
+            yield KEPT
         if period.starts > MAX_STARTS * (len(faults - {None}) + len(reverts)):
             yield f"the crashing {period.server} was started {period.starts} times from {period.began:.1f}s"
 
 
 def check_injections_finish(history: History, _setup: Setup) -> Iterator[str]:
     """Once the lab has healed, every injection is closed without a command, even a PARTIAL or FAILED one."""
+    yield from (KEPT for _ in history.probes)
     for leftover in history.leftovers:
         if not _is_unattended(history, leftover.user, leftover.at):
             yield f"the lab had healed at {leftover.at:.1f}s, but {leftover.user} still had {leftover.description}"
@@ -133,6 +145,7 @@ def _is_unattended(history: History, user: str, at: float) -> bool:
 def check_faults_are_accepted(history: History, setup: Setup) -> Iterator[str]:
     """A healed lab accepts faults again, from the owner of the earlier faults and from another user."""
     for probe in history.probes:
+        yield KEPT
         if not BLOCKING_REFUSAL.search(probe.errors):
             continue
         marker = history.markers.get(probe.marker)

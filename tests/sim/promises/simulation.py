@@ -17,6 +17,7 @@ from console.sim.physics.sql.layer import SQL_ENDPOINT
 from console.sim.physics.world import World
 
 from .acceptance import Acceptance
+from .apps import AppEvents
 from .clients import AppClients, install_console_clients
 from .failures import Failures
 from .history import History
@@ -59,7 +60,7 @@ def simulate(plan: Plan, folder: Path) -> History:
     _write_config(plan.setup, folder / "console.toml")
     _record_errors(history)
 
-    with time_requests(history.client_requests):
+    with time_requests(history.client_requests, history.check_requests):
         try:
             host.loop.run_until_complete(_Simulation(plan, host, platform, folder).run())
         except Exception:  # noqa: BLE001 - reported like any other violation, so that the plan is shortened
@@ -76,6 +77,7 @@ class _Simulation:
         self._history = platform.truth.history
         self._failures = Failures(platform)
         self._sql_outages = SqlOutages(self._world, self._history)
+        self._app_events = AppEvents(self._world, self._history)
         self._actions = Users(host, self._history)
         self._link_steps = LinkSteps(host.loop, self._history)
         self._process_steps = ProcessSteps(host, self._history, self._actions)
@@ -117,6 +119,8 @@ class _Simulation:
             await getattr(owner, action)(self._users[step.user], step)
         elif action == "sql_outage":
             await self._sql_outages.run(step)
+        elif action == "app_event":
+            await self._app_events.run(step)
         else:
             await getattr(self._failures, action)(step)
         check_invariants(self._world)
@@ -169,7 +173,7 @@ class _Simulation:
 
     async def _run_clients(self) -> None:
         if self._plan.setup.tidb:
-            await AppClients(self._world, self._plan.setup, self._sql_outages, self._history, self._has_console).run()
+            await AppClients(self._world, self._plan.setup, self._app_events, self._history, self._has_console).run()
 
 
 def _build_spec(setup: Setup) -> ClusterSpec:

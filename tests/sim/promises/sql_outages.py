@@ -1,12 +1,12 @@
-"""Outages of the app in which no server fails. They apply to the statements and logins of `AppClients`."""
+"""Outages of the shop in which no server fails. They apply to the statements and logins of `AppClients`."""
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 
 from console.sim.physics.sql import layer
 from console.sim.physics.sql.errors import ErrorCode, SqlError
+from console.sim.physics.sql.session import APP_LOGIN
 from console.sim.physics.sql.statements import Statement
 from console.sim.physics.sql.tables import APP_TABLE
 from console.sim.physics.world import World
@@ -21,7 +21,6 @@ class SqlOutages:
     """A step's first word is `hang`, `gradual-hang`, `logins`, or the name of an `ErrorCode`."""
 
     def __init__(self, world: World, history: History) -> None:
-        self.failed_logins = Counter()  # by TiDB process
         self._world = world
         self._history = history
         self._active: Cause | None = None
@@ -39,14 +38,14 @@ class SqlOutages:
 
         layer.find_handler = find_failing_handler
 
-    @property
-    def rejects_logins(self) -> bool:
-        return self._active is not None and self._active.kind == "logins"
-
     async def run(self, step: Step) -> None:
         self._active = cause = Cause(step.words[0], "sql", "the app", self._world.now)
         self._history.causes.append(cause)
+        rejected_users = self._world.sql.shared.users_with_wrong_password
+        if cause.kind == "logins":
+            rejected_users.add(APP_LOGIN.user)
         await asyncio.sleep(step.seconds)
+        rejected_users.discard(APP_LOGIN.user)
         cause.ended = cause.recovered = self._world.now
         self._active = None
 

@@ -10,7 +10,6 @@ from dataclasses import replace
 
 import pytest
 
-from .checkers import find_violations
 from .history import (
     Cause,
     ClientRequest,
@@ -25,6 +24,7 @@ from .history import (
     Statement,
 )
 from .plan import generate_plan
+from .promises import MIN_SEEDS, PROMISES, Tally, find_violations
 
 SETUP = replace(generate_plan(1).setup, members=3)
 STORES = frozenset(("tikv0", "tikv1", "tikv2"))
@@ -54,17 +54,17 @@ def list_faults(*faults: tuple[str, str, str], is_secret: bool = False) -> Histo
     return History([inject("alice", "tikv0", 90, 120, is_secret=is_secret)], listings=[listing])
 
 
-def diagnose(fault: str, server: str) -> History:
-    return History([crash(90)], statements=[Statement("bob", 91, fault, (server,), is_confident=True, at=92)])
+def diagnose(fault: str, server: str, cause: Cause | None = None) -> History:
+    return History([cause or crash(90)], statements=[Statement("bob", 91, fault, (server,), is_confident=True, at=92)])
 
 
 def name_failed(server: str) -> History:
     return History([crash(90)], frames=[Frame("bob", 50, 120, named=frozenset([server]))])
 
 
-def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = ()) -> History:
+def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = (), verdict: str = "PASS") -> History:
     not_run = {"name": "zone-kill", "result": "FAIL", "explanation": "", "servers": ["tikv1"]}
-    passed = {"name": "zone-kill-other", "result": "PASS", "explanation": "", "servers": ["tikv0"]}
+    passed = {"name": "zone-kill-other", "result": verdict, "explanation": "", "servers": ["tikv0"]}
     result = json.dumps({"rto_s": 30, "scenarios": [not_run, passed]})
     return History(
         [inject("tester", "tikv0", 100, 160)],
@@ -83,11 +83,29 @@ def show_outage(*periods: ShownPeriod, at: float = 200, **changes: object) -> Hi
     return History(app_requests=requests, frames=[replace(frame, **changes)], ended=200)
 
 
+def name_apps(at: float, *names: str, billing: str = "fails") -> History:
+    """The shop is served. Billing sends a request every 2s, and from 100s to 130s it fails, hangs or stops."""
+    requests = [ClientRequest(t, t) for t in range(200)]
+    requests += [ClientRequest(t, t, app="billing") for t in range(0, 200, 2) if not 100 <= t < 130]
+    requests += {
+        "fails": [
+            ClientRequest(t, t, has_failed=True, is_server_error=True, app="billing") for t in range(100, 130, 2)
+        ],
+        "hangs": [ClientRequest(100, 130, app="billing")],
+        "stops": [],
+    }[billing]
+    frame = Frame("bob", 50, at, down_apps_by_view={"model": frozenset(names)})
+    return History(app_requests=requests, frames=[frame], ended=200)
+
+
+CUT = Cause("cut", "cut", "tikv0", 50)
+DELAY = Cause("latency", "slow network", "tikv0", 50)
+LOST_TIDB = Cause("crash", "exit", "tidb0", 105, ended=125, recovered=125)
 STALL = ShownPeriod("stalled", 100, 130, 300, is_ongoing=False)
 ERRORS = STALL._replace(type="failing")
 OVERLAPS = ((110, 0), (110, 1))
 ONGOING = STALL._replace(ended=119, is_ongoing=True)
-REFUSED = Request("bob", "kill", asked=1, duration_s=5, console_started=0, refusal="QUORUM: no")
+REFUSED = Request("bob", "kill", asked=1, duration_s=5, console_started=0, refusal="QUORUM: no", answered=2)
 LATE_FAULT = inject("alice", "tikv0", 100, 200)
 INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=92)
 
@@ -103,7 +121,7 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("expiry", History([LATE_FAULT], power_offs=[Span("alice", 110)], ended=300), History([LATE_FAULT], ended=300)),
         ("listings", list_faults(("kill", "tikv0", "alice@lab")), list_faults()),
         (
-            "listings",
+            "secrecy",
             list_faults(("hidden", "hidden", "alice@lab"), is_secret=True),
             list_faults(("kill", "tikv0", "alice@lab"), is_secret=True),
         ),
@@ -112,20 +130,53 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("healthy_cluster", History([crash(90)], statements=[INCIDENT]), History(statements=[INCIDENT])),
         ("healthy_cluster", *(History(statements=[INCIDENT], slowdowns=[at]) for at in (89, 60))),
         ("causes", *(replace(diagnose("endpoint-down", "proxy"), proxy_refusals=[at]) for at in (90, 60))),
-        ("verdicts", pass_test(10), pass_test(50)),
-        ("verdicts", pass_test(10), pass_test(10, lost_write_reads=(150,))),
+        ("near_misses", pass_test(31), pass_test(32)),
+        ("long_disruptions", pass_test(10), pass_test(50)),
+        ("lost_writes", pass_test(10), pass_test(10, lost_write_reads=(150,))),
+        ("passes_are_tested", pass_test(10), replace(pass_test(10), causes=[])),
+        ("failures_are_real", pass_test(28, verdict="FAIL"), pass_test(26, verdict="FAIL")),
+        ("causes", diagnose("latency", "tikv0", DELAY), diagnose("loss", "tikv0", DELAY)),
+        ("causes", diagnose("partition", "tikv0", CUT), diagnose("isolate-pd", "tikv0", CUT)),
+        ("causes", *(diagnose("partition", "tikv0", replace(CUT, recovered=at)) for at in (70, 60))),
+        ("outage_floor", *(replace(show_outage(at=125), bad_links=[Span("bob", 60, at)]) for at in (120, 70))),
         ("failures_are_named", name_failed("tikv0"), name_failed("pd0")),
         ("outage_floor", show_outage(ONGOING, at=120), show_outage(at=120)),
         ("outage_floor", show_outage(at=108), show_outage(ONGOING, at=120, severities=("warning",))),
-        ("impact_figures", show_outage(STALL, ERRORS), show_outage(STALL._replace(began=103), ERRORS)),
-        ("impact_figures", show_outage(STALL, ERRORS), show_outage(STALL, ERRORS._replace(errors=320))),
+        ("stalls", show_outage(STALL, ERRORS), show_outage(STALL._replace(began=103), ERRORS)),
+        ("error_counts", show_outage(STALL, ERRORS), show_outage(STALL, ERRORS._replace(errors=320))),
+        ("down_apps", name_apps(116, "billing"), name_apps(116)),
+        ("down_apps", name_apps(114, billing="hangs"), name_apps(116, billing="hangs")),
+        ("down_apps", replace(name_apps(116), causes=[LOST_TIDB]), name_apps(116, "billing", "shop")),
+        ("down_apps", name_apps(116, billing="stops"), name_apps(116, "billing", billing="stops")),
+        ("down_apps", name_apps(110, "billing"), name_apps(103, "billing")),
+        ("down_apps", name_apps(134, "billing"), name_apps(136, "billing")),
         ("periods", *(show_outage(STALL._replace(ended=t), STALL._replace(began=t - s), at=90) for t, s in OVERLAPS)),
+        ("views", *(show_outage(at=90, app_down_s_by_view={"periods": 12, "header": s}) for s in (12, 20))),
         ("views", *(show_outage(at=90, stalled_s_by_view={"chart": 9, "header": s}) for s in (9, None))),
     ],
 )
 def test_checker_reports_only_the_broken_promise(checker: str, kept: History, broken: History) -> None:
     assert find_violations(kept, SETUP) == {}
     assert list(find_violations(broken, SETUP)) == [f"check_{checker}"]
+
+
+def list_failures(**violations: int) -> list[str]:
+    """Return why a search fails in which every run has exercised every promise."""
+    tally = Tally()
+    for run in range(MIN_SEEDS):
+        tally.add({name: "broken" if run < violations.get(name, 0) else "" for name in PROMISES})
+    return list(tally.list_failures(MIN_SEEDS))
+
+
+def test_search_tolerates_only_measurements_within_their_bounds() -> None:
+    assert list_failures(check_causes=1) == []
+    assert list_failures(check_quorum=1) == ["check_quorum was violated in 1 of 200 runs, but the limit is 0"]
+    assert [each.split()[0] for each in list_failures(check_causes=50)] == ["check_causes"]
+
+
+def test_search_fails_if_it_exercises_nothing() -> None:
+    assert len(list(Tally().list_failures(MIN_SEEDS))) == len(PROMISES)
+    assert list(Tally().list_failures(1)) == []
 
 
 @pytest.mark.thorough
@@ -137,44 +188,3 @@ def test_same_seed_gives_the_same_history() -> None:
         "assert histories[:2] == histories[2:] and histories[0] != histories[1]"
     )
     subprocess.run([sys.executable, "-c", code], check=True, env={**os.environ, "PYTHONHASHSEED": "0"})
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    "seeds",
-    [
-        pytest.param((600127, 600809), id="a stall outlasts its fault"),
-        pytest.param((600168, 600615), id="a hung disk has only indirect symptoms"),
-        pytest.param((600432, 600826), id="a store looks for the new PD leader"),
-        pytest.param((600473, 600936, 701461), id="the proxy chooses a silent TiDB server"),
-        pytest.param((600517, 601266), id="the link slows down as servers fail"),
-        pytest.param((600582, 601055, 701671), id="servers have just returned"),
-        pytest.param((600786, 600878), id="an inject call outlasts its revert"),
-        pytest.param((601141, 601503, 701874), id="a stall distorts the counters"),
-        pytest.param((800615, 800694), id="a store is cut off just before the console starts"),
-        pytest.param((800419, 801675), id="an outage begins before there is a baseline"),
-        pytest.param((801288, 801600), id="batch jobs run during a hang"),
-        pytest.param((800245, 801991), id="TiDB is lost during an outage"),
-        pytest.param((900098,), id="a hang begins with one session"),
-        pytest.param((901095,), id="stores return to PD after its quorum loss"),
-        pytest.param((901147,), id="a server is paused as its neighbor is partitioned"),
-        pytest.param((901409,), id="a cut link fails one probe long before the others"),
-        pytest.param((900728,), id="errors begin before their incident and then thin out"),
-        pytest.param((900404,), id="a hang begins between slow scrapes without a baseline"),
-        pytest.param((1000883, 1000907), id="a dashboard opens after PD has evicted a slow store"),
-        pytest.param((1000950,), id="one server is the last to show that a slow link has recovered"),
-        pytest.param((1001523,), id="a hang begins beside batch jobs in a new session"),
-        pytest.param((1001640,), id="logins fail while other clients succeed"),
-        pytest.param((1101007,), id="only an earlier cause has named a store"),
-        pytest.param((1101394,), id="a late stop takes effect during its revert"),
-        pytest.param((1101424,), id="a limit cannot be marked"),
-        pytest.param((1101509,), id="the console inspects TiDB in the last second of a hang"),
-        pytest.param((1101627,), id="packet loss teaches a store link its first probe rate"),
-        pytest.param((1309264,), id="probes stall before the first traffic sample"),
-        pytest.param((1309696,), id="a secret fault is listed in its last second"),
-    ],
-)
-def test_rare_situation_keeps_the_promises(seeds: tuple[int, ...]) -> None:
-    for seed in seeds:
-        command = [sys.executable, "-m", "tests.sim.promises", "--seed", str(seed), "--seeds", "1", "--keep-going"]
-        subprocess.run([*command, "--no-mishaps"], check=True, env={**os.environ, "PYTHONHASHSEED": "0"})

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from . import revert_checkers
+from .directed_plans import SETUP
 from .history import (
     Cause,
     Command,
@@ -23,7 +24,6 @@ from .history import (
 )
 from .mishaps import MAX_OVERLAY_S
 from .plan import generate_plan
-from .written_plans import SETUP
 
 KILLED = [WatchdogLoss("alice", "KILL", 110)]
 CONSOLE = [Span("alice", 50, 130)]
@@ -83,8 +83,8 @@ LEFTOVER = History(leftovers=[Leftover("alice", 900, "a PARTIAL kill")])
 )
 def test_checker_reports_the_broken_promise(checker: str, kept: History, broken: History) -> None:
     check = getattr(revert_checkers, f"check_{checker}")
-    assert not list(check(kept, SETUP))
-    assert list(check(broken, SETUP))
+    assert not any(check(kept, SETUP))
+    assert any(check(broken, SETUP))
 
 
 def test_default_seeds_cut_a_link_between_every_two_limits() -> None:

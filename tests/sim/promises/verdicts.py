@@ -20,19 +20,22 @@ from console.workloads.consistency.sql_client import SqlClient
 from .history import ClientRequest
 
 SLOW_S = 3.0  # A request that takes this long was disrupted.
-TOLERANCE_S = 3.0
+PASS_TOLERANCE_S = 1.0  # The console samples the clients once a second.
+FAIL_TOLERANCE_S = 3.0  # It also counts the time in which throughput is low, but no request is slow.
 
 
 @contextlib.contextmanager
-def time_requests(requests: list[ClientRequest]) -> Iterator[None]:
-    """Append each request of the built-in SQL workload to a list."""
+def time_requests(requests: list[ClientRequest], check_requests: list[ClientRequest] | None = None) -> Iterator[None]:
+    """Append each request of the built-in SQL workload to a list, and those of the data check to another."""
     send = SqlClient.run
 
     async def time_request(client, *args, **kwargs):
         now = asyncio.get_running_loop().time
         request = ClientRequest(now())
-        if client.database.endswith("load"):  # The other client is the data check.
+        if client.database.endswith("load"):
             requests.append(request)
+        elif check_requests is not None:
+            check_requests.append(request)
         result = await send(client, *args, **kwargs)
         request.ended, request.has_failed = now(), bool(result.error)
         return result
@@ -64,7 +67,7 @@ def describe_contradiction(scenario: dict, disruption_s: float, rto_s: float) ->
     name, verdict = scenario["name"], scenario["result"]
     if verdict not in ("PASS", "FAIL"):
         return f"{name} was not judged: {scenario['explanation']}"
-    if abs(disruption_s - rto_s) > TOLERANCE_S and (verdict == "PASS") != (disruption_s < rto_s):
+    if disruption_s > rto_s + PASS_TOLERANCE_S if verdict == "PASS" else disruption_s < rto_s - FAIL_TOLERANCE_S:
         return f"{name} is {verdict} after {disruption_s:.0f}s: {scenario['explanation']}"
     return ""
 

@@ -1,4 +1,4 @@
-"""Plans that once broke a promise. Unlike a seed, a written plan survives changes to the generator.
+"""Plans that once broke a promise, or that must reach a checker. Unlike seeds, they survive generator changes.
 
 `python -m tests.sim.promises.written_plans [NAME]...` runs them, and prints their violations.
 """
@@ -6,27 +6,14 @@
 from __future__ import annotations
 
 import sys
+import tomllib
+from dataclasses import replace
+from pathlib import Path
 
 from .__main__ import preload_console, run_plans
-from .checkers import find_violations
-from .plan import Plan, Setup, Step
-
-SETUP = Setup(
-    seed=1,
-    members=3,
-    stores=3,
-    replicas=3,
-    zones=0,
-    tidb=0,
-    has_http_health_check=True,
-    traffic="idle",
-    has_batch_jobs=False,
-    client_timeout_s=None,
-    client_backoff_s=1.0,
-    limit=1,
-    remote_users=("alice",),
-    old_users=(),
-)
+from .directed_plans import SETUP
+from .plan import BUSY_APPS, Plan, Step
+from .promises import find_violations
 
 
 def _plan(*steps: Step) -> Plan:
@@ -37,7 +24,23 @@ def _pause(at: float, seconds: float, *options: str) -> Step:
     return Step(at, "alice", "inject", ("pause", "tikv0", *options), seconds)
 
 
+def _share_cluster(*events: tuple[float, str, str, float]) -> Plan:
+    """Return a plan in which a dashboard watches every app. An event has a time, a name, an app and a duration."""
+    setup = replace(SETUP, tidb=2, traffic="steady", has_batch_jobs=True, other_apps=(*BUSY_APPS, "cron"))
+    steps = [Step(at, "", "app-event", (event, app), seconds) for at, event, app, seconds in events]
+    return Plan(setup, (Step(40, "oncall", "dashboard", ("idle",), steps[-1].at + steps[-1].seconds - 20), *steps))
+
+
+def _read_plan(table: dict) -> Plan:
+    changes = {name: tuple(value) if isinstance(value, list) else value for name, value in table["setup"].items()}
+    rows = [(at, user, text.split(), seconds) for at, user, text, seconds in table["steps"]]
+    steps = (Step(at, user, action, tuple(words), seconds) for at, user, (action, *words), seconds in rows)
+    return Plan(replace(SETUP, **changes), tuple(steps))
+
+
+_REGRESSIONS = tomllib.loads(Path(__file__).with_name("regressions.toml").read_text())
 PLANS = {
+    **{name: _read_plan(table) for name, table in _REGRESSIONS.items()},
     "link-drops-during-revert": _plan(
         _pause(45, 600),
         Step(55, "alice", "cut-next-call", ("lost",), 40),
@@ -98,6 +101,16 @@ PLANS = {
         Step(40, "alice", "inject", ("kill", "tikv0"), 5),
         Step(44, "", "crash-after-start", ("tikv0",), 600),
     ),
+    "one-app-fails-as-another-stops": _share_cluster(
+        (60, "stop", "tracking", 30),
+        (65, "revoke-privilege", "billing", 25),
+    ),
+    "apps-fail-in-turn": _share_cluster(
+        (70, "rename-table", "mailer", 25),
+        (110, "rotate-password", "mailer", 25),
+        (150, "lock-rows", "billing", 25),
+        (190, "break-one-query", "billing", 25),
+    ),
 }
 
 
@@ -107,8 +120,9 @@ def main(names: list[str]) -> int:
     has_failed = False
     for name, (plan, history) in zip(names, run_plans(PLANS[name] for name in names), strict=True):
         violations = find_violations(history, plan.setup)
-        if not any(cause.request and not cause.request.is_probe for cause in history.causes):
-            violations["plan"] = "no fault took effect, so the plan tests nothing"
+        has_cause = any(not (cause.request and cause.request.is_probe) for cause in history.causes)
+        if not has_cause and not history.bad_links:
+            violations["plan"] = "no fault or failure took effect, so the plan tests nothing"
         for checker, violation in violations.items():
             print(f"{name}: {checker}: {violation}", flush=True)
         has_failed |= bool(violations)

@@ -39,13 +39,14 @@ def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("raw", "message"),
     [
-        (TEXT.encode("cp1252"), r"line 1 is not UTF-8 .probably a legacy encoding .* save it as UTF-8"),
-        (b"a picture\0\1\2 and more bytes", "not a text file"),
-        (codecs.BOM_UTF16_LE + b"a", "invalid UTF-16 despite its byte order mark"),
+        (TEXT.encode("cp1252"), "line 1: not UTF-8 text; save the file as UTF-8"),
+        (codecs.BOM_UTF8 + "a\nb\né".encode("cp1252"), "line 3: not UTF-8 text"),
+        (b"a picture\0\1\2 and more bytes", "save the file as UTF-8"),
+        (codecs.BOM_UTF16_LE + b"a", "save the file as UTF-8"),
         (gzip.compress(TEXT.encode())[:-9], "truncated gzip data"),
         (b"\x1f\x8bno gzip", "invalid gzip data"),
     ],
-    ids=["cp1252", "binary", "truncated UTF-16", "truncated gzip", "invalid gzip"],
+    ids=["cp1252", "cp1252 after a BOM", "binary", "truncated UTF-16", "truncated gzip", "invalid gzip"],
 )
 def test_undecodable_file_is_refused(raw: bytes, message: str) -> None:
     with pytest.raises(ValueError, match=message):

@@ -184,14 +184,12 @@ def test_jepsen_set_history_gets_its_verdict(check: Any, rows: Any, code: int) -
             id="no invocation",
         ),
         pytest.param(format_lines(build_events(*ADD_1)), "use --model set", id="set checked as a register"),
-        pytest.param(LINES.encode() + b'{"f": "\xe9"}', "line 7: invalid encoding", id="not UTF-8"),
+        pytest.param(LINES.encode() + b'{"f": "\xe9"}', "line 7: not UTF-8 text", id="not UTF-8"),
         pytest.param("[" * 100_000, "nested deeper", id="deep JSON"),
         pytest.param(LINES * 2, "line 11: more than 10 events", id="over the patched limit"),
-        pytest.param(
-            b"JEPSEN\0\0\0\1\x80", "found Jepsen's binary store; use the run's history.edn", id="Jepsen store"
-        ),
-        pytest.param(gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "found a tar archive", id="tar"),
-        pytest.param(b"\xc0\xe8\x02\x05\xff", "found a binary file", id="binary"),
+        pytest.param(b"JEPSEN\0\0\0\1\x80", "not UTF-8 text", id="Jepsen store"),
+        pytest.param(gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "not UTF-8 text", id="tar"),
+        pytest.param(b"\xc0\xe8\x02\x05\xff", "not UTF-8 text", id="binary"),
         pytest.param("{:perf {:valid? true},\n :op {:process 1}}", "verdict file, results.edn", id="Jepsen results"),
         pytest.param(
             "2024-01-05 10:00:00,123{GMT}\tINFO\t[main] jepsen.core: Running test", "this is a log", id="Jepsen log"

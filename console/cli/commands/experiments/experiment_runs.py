@@ -12,9 +12,9 @@ from console.cli.common import emit_json, print_table, query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.model.experiment import label_status
 from console.settings import get_state_dir
-from console.storage import started_runs
+from console.storage import Database, started_runs
 from console.storage.checklists import list_checklist_files, read_checklist
-from console.storage.runs import StoredRun, list_runs
+from console.storage.runs import StoredRun, list_run_summaries
 from console.storage.started_runs import BegunRun
 
 
@@ -22,9 +22,7 @@ from console.storage.started_runs import BegunRun
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs and tests on this host, newest first. INTERRUPTED means the process exited mid-run."""
-    ended_runs = run_async(list_stored_runs())
-    unfinished_runs = run_async(query_database(started_runs.list_unfinished_runs))
-    all_runs: list[StoredRun | BegunRun] = [*ended_runs, *unfinished_runs]
+    all_runs = run_async(query_database(_list_all_runs))
     all_runs.sort(key=lambda run: run.began_wall, reverse=True)
     if as_json:
         emit_json([_to_data(run) for run in all_runs])
@@ -69,6 +67,5 @@ def _to_data(run: StoredRun | BegunRun) -> dict[str, Any]:
     }
 
 
-async def list_stored_runs(since: float = 0.0, until: float = 1e12) -> list[StoredRun]:
-    """List the finished runs that began between two Unix times, oldest first."""
-    return await query_database(lambda db: list_runs(db, since, until))
+async def _list_all_runs(db: Database) -> list[StoredRun | BegunRun]:
+    return [*await list_run_summaries(db), *await started_runs.list_unfinished_runs(db)]

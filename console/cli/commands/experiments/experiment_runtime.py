@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -91,19 +92,23 @@ def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:
 
 
 def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str, Any]:
-    """Read variables with chaoslib. It silently skips unreadable files, so each file is checked first."""
-    from chaoslib import convert_vars, merge_vars
+    """Merge variables as `chaos run` does. The files are read here, because chaoslib skips those it cannot parse."""
+    from chaoslib import convert_vars
 
+    configuration: dict[str, Any] = {}
+    secrets: dict[str, Any] = {}
     for file in files:
-        _check_variable_file(Path(file))
+        blocks = _load_variable_file(Path(file))
+        configuration.update(blocks.get("configuration", {}))
+        secrets.update(blocks.get("secrets", {}))
     for variable in variables:
         if "=" not in variable:
             raise CommandError(f"--var {variable}: expected NAME[:TYPE]=VALUE", ExitCode.USAGE)
     words = [f"--var {shlex.quote(_redact_variable(variable))}" for variable in variables]
     words += [f"--var-file {shlex.quote(file)}" for file in files]
     try:
-        configuration, secrets = merge_vars(convert_vars(list(variables)), list(files))
-    except (ValueError, TypeError, OSError) as error:
+        configuration.update(convert_vars(list(variables)))
+    except (ValueError, TypeError) as error:
         raise CommandError(f"--var: {error}", ExitCode.USAGE) from error
     for name, value in configuration.items():
         if isinstance(value, bytes):
@@ -117,32 +122,35 @@ def _redact_variable(variable: str) -> str:
     return f"{name}={REDACTED_TEXT}" if is_secret(name, None) else variable
 
 
-def _check_variable_file(file: Path) -> None:
-    """Raise CommandError unless the file is a valid JSON, YAML or .env variable file."""
+def _load_variable_file(file: Path) -> Mapping[str, Any]:
+    """Return the blocks of a JSON or YAML variable file, or export a .env file. Raises CommandError."""
     cap = caps.EXPERIMENT_FILE
     try:
-        text = text_file.read_file(file, cap).decode()
+        text = text_file.read_text_file(file, cap)
         if file.suffix == ".json":
-            _check_blocks(file, json_text.decode_json(text, cap))
-        elif file.suffix in (".yaml", ".yml"):
-            _check_blocks(file, yaml_text.decode_yaml(text, cap)[0])
-        else:
-            _check_assignments(file, text)
+            return _require_blocks(file, json_text.decode_json(text, cap))
+        if file.suffix in (".yaml", ".yml"):
+            return _require_blocks(file, yaml_text.decode_yaml(text, cap)[0])
+        _export_assignments(file, text)
     except (OSError, ValueError) as error:
         reason = " ".join(str(error).split())
         raise CommandError(f"{file}: cannot be read: {reason}", ExitCode.USAGE) from error
+    return {}
 
 
-def _check_blocks(file: Path, data: object) -> None:
-    blocks = []
-    if isinstance(data, Mapping):
-        blocks = [data[name] for name in ("configuration", "secrets") if name in data]
-    if not blocks or not all(isinstance(block, Mapping) for block in blocks):
+def _require_blocks(file: Path, data: Any) -> Mapping[str, Any]:
+    names = ("configuration", "secrets") if isinstance(data, Mapping) else ()
+    blocks = {name: data[name] for name in names if name in data}
+    if not blocks or not all(isinstance(block, Mapping) for block in blocks.values()):
         raise CommandError(f"{file}: expected mappings named configuration and secrets", ExitCode.USAGE)
+    return blocks
 
 
-def _check_assignments(file: Path, text: str) -> None:
-    for number, raw_line in enumerate(text.splitlines(), 1):
-        line = raw_line.strip()
-        if line and not line.startswith("#") and "=" not in line:
+def _export_assignments(file: Path, text: str) -> None:
+    for number, line in enumerate(text.split("\n"), 1):
+        name, separator, value = line.strip().partition("=")
+        if name.startswith("#") or not line.strip():
+            continue
+        if not (name and separator):
             raise CommandError(f"{file}:{number}: expected NAME=VALUE", ExitCode.USAGE)
+        os.environ[name] = value

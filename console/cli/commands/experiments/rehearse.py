@@ -20,7 +20,6 @@ from console.cli.common import (
     run_session,
 )
 from console.cli.observation import build_unobserved_failure, wait_until_observed
-from console.cli.options.argument_aliases import RenamedOption
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.output.help_text import WholeNumber
 from console.cli.output.result_output import publish_if_aborted
@@ -48,7 +47,6 @@ if TYPE_CHECKING:
     "--for",
     "--hold",
     "hold",
-    cls=RenamedOption,
     type=Seconds(0.5, 60),
     default=2.0,
     show_default=True,
@@ -59,7 +57,6 @@ if TYPE_CHECKING:
     "--dry-run",
     "--dry",
     "dry",
-    cls=RenamedOption,
     is_flag=True,
     help="Show targets, refusals and reverts; inject nothing.",
 )

@@ -12,6 +12,7 @@ from msgspec import Struct
 from console.model.incidents.diagnosis import SEVERITIES
 from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.impact.app_text import MAX_NAMED_APPS, format_apps, list_down
 from console.settings import AlertRoute
 from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_block, clean_line
@@ -55,6 +56,8 @@ class _ReportedIncident(Struct):
     key: str  # the alert key
     has_ended: bool = False  # whether its end has been reported
     recurred_at: float | None = None  # session time since which it has been active again, after its end
+    apps: frozenset[str] = frozenset()  # the SQL apps that its alerts have reported as down
+    is_adopted: bool = False  # a previous watch reported it, so `apps` is incomplete
 
 
 class IncidentAlerts:
@@ -118,8 +121,13 @@ class IncidentAlerts:
             return None
 
         phase = _choose_phase(self._register.get(reported.key), diagnosed, now)
+        down = list_down(diagnosed.impact, is_ongoing=True).keys()
+        # Its owners must hear of each further app, until the outage is clearly a general one.
+        if phase is None and incident.id in self._reported and not reported.is_adopted and down - reported.apps:
+            phase = Phase.CHANGED if len(reported.apps) < MAX_NAMED_APPS else None
         if phase is None:
             return None
+        reported.apps = reported.apps.union(down)
         self._reported[incident.id] = reported
         alert = self._build_alert(reported.key, diagnosed, phase, wall, injected_faults)
         if phase is Phase.OVER:
@@ -178,7 +186,7 @@ class IncidentAlerts:
         for key, earlier_alert in self._earlier_alerts.items():
             if earlier_alert.component == incident.component:
                 del self._earlier_alerts[key]
-                self._reported[incident.id] = _ReportedIncident(key)
+                self._reported[incident.id] = _ReportedIncident(key, is_adopted=True)
                 return
 
     def _end_earlier_alerts(self, now: float, wall: float, is_observable: bool) -> list[Alert]:
@@ -209,7 +217,9 @@ class IncidentAlerts:
             diagnosis.narrative,
             f"Action: {diagnosis.action}" if phase is not Phase.OVER and not diagnosis.is_over else "",
         ]
-        title = f"{self._title_prefix}{phase_label}{diagnosis.fault} of {component} ({diagnosis.confidence:.0%})"
+        down = list_down(diagnosed.impact, is_ongoing=phase is not Phase.OVER)
+        apps = f"{format_apps(sorted(down))} down, " if down else ""
+        title = f"{self._title_prefix}{phase_label}{apps}{diagnosis.fault} of {component} ({diagnosis.confidence:.0%})"
         return Alert(
             key=key,
             phase=phase,

@@ -105,7 +105,7 @@ class Escalation:
 
         minutes = f"{route.unacknowledged:g}min"
         advice = f"Action: {ticket.action}" if ticket.action else ""
-        title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.component}"
+        title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.subject}"
         acknowledge_hint = f"Acknowledge it with `chaos-console tickets ack {ticket.id}`."
         text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._list_injected_faults())
         alert = _build_alert(ticket, Phase.BEGAN, title, text, self._wall())
@@ -119,7 +119,7 @@ class Escalation:
         if ticket is None:
             self._register.end_incident(key)
             return
-        title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.component}"
+        title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.subject}"
         end_alert = _build_alert(
             ticket, Phase.OVER, title, text=f"It is {ticket.state.label}.", at=self._wall(), key=key
         )

@@ -71,7 +71,7 @@ async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str)
     earlier_urls = [e.text for e in await list_entries(db, found.id) if e.what == ISSUE_ENTRY]
     if earlier_urls:
         return found.id, earlier_urls[-1]
-    title = f"{found.id} {found.component}: {found.diagnosis_summary or found.symptom}"
+    title = f"{found.id} {found.subject}: {found.diagnosis_summary or found.symptom}"
     token = await asyncio.to_thread(resolve_secret, settings.token)
     url = await asyncio.to_thread(open_issue, settings, token, title, text)
     await record_issue(db, describe_operator(), found.id, url)

@@ -2,6 +2,7 @@
 
 from console.monitor.detect.ledger import Detector
 
+from .apps import AppOutageDetector
 from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
 from .hung_disks import HungDiskDetector
 from .instances import CrashDetector, InstanceDetector, LimitDetector
@@ -27,7 +28,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, HotStoreDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
-    *(SqlTrafficDetector, SqlEndpointDetector, RpcLatencyDetector),
+    *(SqlTrafficDetector, SqlEndpointDetector, AppOutageDetector, RpcLatencyDetector),
 )
 # These detectors do not scan every store, so they run on every tick regardless of cluster size.
 PROMPT_DETECTORS = (
@@ -39,4 +40,5 @@ PROMPT_DETECTORS = (
     OwnReadsDetector,
     SqlTrafficDetector,
     SqlEndpointDetector,
+    AppOutageDetector,
 )

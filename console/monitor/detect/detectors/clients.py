@@ -15,6 +15,7 @@ from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger
 from console.monitor.detect.symptoms import Signal
 from console.monitor.impact.thresholds import (
+    AVERAGE_TOLERANCE,
     HIGH_LATENCY_MARGIN_MS,
     HIGH_LATENCY_RATIO,
     STALL_SHARE,
@@ -26,7 +27,6 @@ from console.tikv.names import find_role
 # them must be at or below this lower fraction. The slow-link signatures need any higher rate to be FALLEN.
 NO_THROUGHPUT_SHARE = 0.02
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
-AVERAGE_TOLERANCE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
 # Every interval in a run must be slow, because a brief host stall leaves at least one interval unaffected.
 LATENCY_TUNING = Tuning(
     ratio=HIGH_LATENCY_RATIO, least=HIGH_LATENCY_MARGIN_MS, run=6, warm_up=20, window=120, adapts=True

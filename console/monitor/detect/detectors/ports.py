@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.health.component_health import responds_directly
-from console.model.health.reachability import Reachability, evaluate_reachability, find_last_response
+from console.model.health.reachability import Reachability, consult_sql, evaluate_reachability, find_last_response
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger, Samples
@@ -42,7 +42,10 @@ class PortDetector(Detector):
             symptom = _find_symptom(name, probe, cluster)
             reachability = None if symptom is None else evaluate_reachability(cluster, name, probe)
             self._evaluate_pd_contact(name, reachability, probe, ledger)
-            if symptom is not None and reachability is Reachability.RESPONDING:
+            if symptom is not None and consult_sql(cluster, name, probe) is not None:
+                for other_symptom in self.raises:  # While SQL works, a blocked status port is no incident.
+                    ledger.clear(other_symptom, name, cluster.t)
+            elif symptom is not None and reachability is Reachability.RESPONDING:
                 ledger.clear(symptom, name, find_last_response(cluster, name))
             elif symptom is not None and _is_current(probe, cluster) and not _is_engine_down(direct, probe, cluster):
                 onset = _find_onset(symptom, name, probe, cluster)

@@ -26,6 +26,7 @@ class SqlTrafficDetector(Detector):
         self._evaluated_at = 0.0
         self._baseline = SqlBaseline()
         self._slow_since: float | None = None
+        self._rising_since: dict[ErrorGroup, float] = {}
         self._last_seen: dict[Symptom, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -37,6 +38,7 @@ class SqlTrafficDetector(Detector):
             return
         window = rules.SqlWindow(rates, cluster.sql.measure_rates(cluster.t, math.inf) or rates, self._baseline)
         is_outage = cluster.workload.outages.ongoing is not None
+        self._track_rising_errors(cluster, window)
         for symptom, value in self._measure_symptoms(cluster.sql, window, is_outage=is_outage).items():
             self._last_seen[symptom] = cluster.t
             onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
@@ -54,12 +56,20 @@ class SqlTrafficDetector(Detector):
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
+    def _track_rising_errors(self, cluster: Cluster, window: rules.SqlWindow) -> None:
+        """Where apps are counted, there is no need to guess whether a few errors are an app's outage."""
+        groups = [] if cluster.apps.is_counted(cluster.t) else cluster.sql.list_sustained_errors()
+        rising = (each for each in groups if not each.is_routine and rules.has_rising_errors(window, each))
+        self._rising_since = {each: self._rising_since.get(each, window.rates.began) for each in rising}
+
     def _measure_symptoms(
         self, evidence: SqlEvidence, window: rules.SqlWindow, *, is_outage: bool
     ) -> dict[Symptom, float]:
         rates = window.rates
         values = {}
         groups = [each for each in evidence.list_sustained_errors() if self._is_failing(window, each)]
+        self._rising_since |= dict.fromkeys(groups, math.inf)  # Their last few errors must not prolong the incident.
+        groups += [each for each, since in self._rising_since.items() if rates.began - since >= WINDOW_S]
         errors = rates.get(SqlMetric.ERRORS) if is_outage else sum(map(rates.sum_errors, groups))
         if errors >= rules.MIN_FAILURES_PER_S or (errors and is_outage):
             values[Symptom.SQL_ERRORS] = 100 * errors / max(errors, rates.get(SqlMetric.STATEMENTS))

@@ -26,7 +26,8 @@ from console.model.servers.locations import map_zones
 from console.model.sql.sql_causes import Layer
 from console.monitor.diagnose.commands import KnownComponent, find_component
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
-from console.monitor.impact.impact_text import describe_impact
+from console.monitor.impact.app_text import list_affected
+from console.monitor.impact.impact_text import describe_impact, list_impact_sentences
 from console.util.safe_output import clean_line
 
 from .request_path import describe_inspection, describe_request_path, format_baseline, group_sql_metrics
@@ -118,8 +119,8 @@ def build_bundle(
 ) -> Bundle:
     """Build the evidence bundle for an incident.
 
-    It covers the timeline, request path, SQL inspection, topology, election settings, load, probes, regions, collection
-    gaps, repository changes, earlier tickets and logs, in that order of importance.
+    It covers the timeline, SQL apps, request path, SQL inspection, topology, election settings, load, probes, regions,
+    collection gaps, repository changes, earlier tickets and logs, in that order of importance.
 
     Args:
         calm: The metrics from periods with no incident. Without it, only throughput has a baseline.
@@ -128,6 +129,9 @@ def build_bundle(
     baseline = calm.find_baseline(began) if calm else {}
     lines = _Lines()
     _add_timeline(lines, incident, cluster)
+    if list_affected(impact):
+        sentences = list_impact_sentences(impact, is_open=incident.ended is None)
+        lines.add_section("SQL APPS (users or databases; their names are anybody's)", sentences)
     lines.add_section("REQUEST PATH", list(describe_request_path(cluster, began, baseline)))
     if (inspection := cluster.sql.inspection) and inspection.t >= began:
         title = f"SQL INSPECTION at {inspection.t - began:+.1f} (first rows of each query)"
@@ -293,7 +297,7 @@ def _add_load(
     )
     by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
     lines.add_evidence(f"throughput in ops/s{by_servers}{format_baseline(baseline_ops)}, last intervals: {recent_ops}")
-    if impact.source is not Source.CLIENT:
+    if impact.source is not Source.CLIENT and not list_affected(impact):
         description = describe_impact(impact, is_open=True)
         if description:
             lines.add_evidence(description)

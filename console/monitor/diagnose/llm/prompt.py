@@ -69,17 +69,10 @@ _OWN_DEFINITIONS = {
 }
 # These have no signature, so they never produce a built-in command.
 _UNCATALOGED_DEFINITIONS = {
-    SqlCause.ENDPOINT_DOWN: "the SQL endpoint refuses, closes or ignores connections",
-    SqlCause.CONNECTION_LIMIT: "TiDB rejects new connections because a connection limit is reached",
-    SqlCause.FAILED_LOGINS: "client logins fail",
-    SqlCause.READ_ONLY: "TiDB rejects writes because it is in read-only mode",
-    SqlCause.SCHEMA_MISMATCH: "statements refer to a missing database, table, column or index",
-    SqlCause.SQL_ERRORS: "statements fail with another error code",
-    SqlCause.LOCK_WAIT: "statements wait for locks that another transaction holds",
-    SqlCause.THROTTLING: "a quota or concurrency limit delays or rejects statements",
+    **{cause.value: cause.definition for cause in SqlCause if cause is not SqlCause.UNKNOWN},
     "other": "the evidence identifies a cause that is not listed here",
 }
-ANSWER_WORDS = (*DIAGNOSIS_WORDS, *map(str, _UNCATALOGED_DEFINITIONS))
+ANSWER_WORDS = (*DIAGNOSIS_WORDS, *_UNCATALOGED_DEFINITIONS)
 
 
 def build_system_prompt(faults: Mapping[str, Fault]) -> str:

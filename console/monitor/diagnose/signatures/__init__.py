@@ -65,6 +65,8 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         during: The headline while the cause is active.
         after: The headline after the cause has ended.
         needs_any: Without one of these clues, the fault is only a possible cause of an `unknown` diagnosis.
+        must_respond: The servers that must have answered every probe since the incident began. Otherwise, the fault
+            is only "most likely", because their failure has the same symptoms.
         commands: Commands for the user to copy. They are never run. Each is an `Action`, or a PD API request in the
             form `METHOD PATH [KEY=VALUE ...]`.
         confirm: How to confirm the diagnosis manually.
@@ -84,6 +86,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     weights: Mapping[str, float] = {}
     missing: Mapping[str, tuple[float, float]] = {}  # (weight, seconds until the clue counts as missing)
     needs_any: tuple[str, ...] = ()
+    must_respond: tuple[Literal["target", "pd"], ...] = ()
     severity: Literal["info", "warning", "critical"] = "warning"
     commands: tuple[str, ...] = ()
     risks: tuple[str, ...] = ()

@@ -21,7 +21,7 @@ from console.model.sql.database_time import (
     measure_latency,
     subtract_baseline,
 )
-from console.model.sql.error_codes import OTHER_CODE, describe_code
+from console.model.sql.error_codes import LOGIN_CODES, OTHER_CODE, describe_code
 from console.model.sql.sql_causes import (
     LIMIT_ERRORS,
     LOCK_ERRORS,
@@ -48,6 +48,7 @@ from console.monitor.impact.sql_text import describe_database_time, describe_lea
 from console.util.formatting import format_duration, pluralize
 from console.util.structs import replace
 
+from .apps import find_outage_error, is_outage_waiting
 from .hops import HopResult, check_hops, have_stores_responded
 
 QUERY_TIMEOUT_CODE = "3024"
@@ -82,6 +83,8 @@ class _Facts(NamedTuple):
     waits: Sequence[Wait]
     saturated_servers: Mapping[str, float]  # cores in use, by TiDB server
     slow_layer: Layer | None
+    app_error: str  # the most frequent error code of the apps that are down
+    is_app_waiting: bool
 
     @property
     def age_at_inspection_s(self) -> float:
@@ -90,6 +93,10 @@ class _Facts(NamedTuple):
     @property
     def top_error(self) -> str:
         """The code of the errors that account for the incident, if any. Routine errors rank last."""
+        if self.is_app_waiting or self.app_error in LOGIN_CODES:  # The totals include the errors of healthy apps.
+            return ""
+        if self.app_error:
+            return self.app_error
         has_error_symptom = Symptom.SQL_ERRORS in self.symptoms
         if not self.rates.get(SqlMetric.ERRORS) or (self.rates.unfinished and not has_error_symptom):
             return ""
@@ -137,6 +144,8 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         waits=waits,
         saturated_servers=saturated_servers,
         slow_layer=_find_slow_layer(waits, rates or _NO_RATES, is_tidb_saturated=bool(saturated_servers)),
+        app_error=find_outage_error(cluster),
+        is_app_waiting=is_outage_waiting(cluster),
     )
     unlocated = SqlExplanation(
         None,
@@ -151,8 +160,8 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         suspects += (Layer.STORES, Layer.TIDB)
     ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer not in suspects]
     evidence = explanation.evidence
-    if explanation.cause is not SqlCause.ENDPOINT_DOWN and facts.inspection.problem:
-        evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
+    if explanation.cause is not SqlCause.ENDPOINT_DOWN:
+        evidence += _describe_missing_evidence(facts)
     background = measure_background_time(cluster.sql.recent or _NO_RATES)
     in_flight = sum({each.server: each.in_flight for each in cluster.sql.samples}.values())
     return replace(
@@ -164,6 +173,16 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         error_share=facts.rates.error_share,
         is_draining=max(0.0, in_flight - background) < (facts.rates.max_in_flight - background) / 2,
     )
+
+
+def _describe_missing_evidence(facts: _Facts) -> tuple[str, ...]:
+    if problem := facts.cluster.sql.login_problem:
+        return (f"A SQL login would name the app, and show its sessions and locks: {problem}.",)
+    problems = {
+        "Apps were not measured": facts.cluster.apps.latest.problem,
+        "Sessions and locks were not fully inspected": facts.inspection.problem,
+    }
+    return tuple(f"{subject}: {problem}." for subject, problem in problems.items() if problem)
 
 
 def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
@@ -241,7 +260,8 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
     if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
         return None
     waiters = sum(each.waiters for each in facts.inspection.transactions)  # Waiters can block others in turn.
-    if waiters < MIN_SHARE * facts.rates.in_flight and facts.slow_layer is not Layer.TRANSACTIONS:
+    is_minor = waiters < MIN_SHARE * facts.rates.in_flight and facts.slow_layer is not Layer.TRANSACTIONS
+    if is_minor and not facts.is_app_waiting:
         return None
     may_be_waiting = (
         _explain_throttling(facts) or _explain_failed_hop(facts) or facts.slow_layer in (Layer.STORES, Layer.PD)
@@ -279,20 +299,22 @@ def _explain_errors(facts: _Facts) -> SqlExplanation | None:
     statements = max(errors, facts.rates.get(SqlMetric.STATEMENTS))
     reason = "errors that have no code in its metrics" if code == OTHER_CODE else describe_code(code)
     ddl = () if group.is_never_normal else _describe_ddl(facts, can_be_index=group.is_routine)
-    evidence = (f"{errors:,.1f} of {statements:,.1f} statements per second fail.", *ddl)
+    evidence = ddl if facts.app_error else (f"{errors:,.1f} of {statements:,.1f} statements per second fail.", *ddl)
     headline = f"TiDB fails statements with {reason}."
     return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
 
 
 def _explain_failed_logins(facts: _Facts) -> SqlExplanation | None:
-    if Symptom.SQL_LOGINS_FAIL not in facts.symptoms:
+    is_app_denied = facts.app_error in LOGIN_CODES
+    if Symptom.SQL_LOGINS_FAIL not in facts.symptoms and not is_app_denied:
         return None
+    total = f"{facts.rates.get(SqlMetric.FAILED_LOGINS):,.1f} logins per second fail."  # including health checks
     return SqlExplanation(
         Layer.CLIENT,
         SqlCause.FAILED_LOGINS,
         "Clients reach TiDB, but their logins fail.",
         "Check the app's password, account, database name and TLS settings. The TiDB log gives the reason.",
-        (f"{facts.rates.get(SqlMetric.FAILED_LOGINS):,.1f} logins per second fail.",),
+        () if is_app_denied else (total,),
         is_rejection=True,
     )
 
@@ -381,7 +403,12 @@ def _explain_missing_requests(facts: _Facts) -> SqlExplanation | None:
     """Blame the client side if TiDB is idle, although new connections have worked throughout the incident."""
     rounds = [each for each in facts.cluster.sql.rounds if facts.cluster.t - each.t + each.seconds < facts.age_s]
     is_reachable = len(rounds) > 2 and not any(each.has_failed or each.is_greeting_only for each in rounds)
-    if not is_reachable or SqlMetric.IN_FLIGHT not in facts.rates.rates or facts.rates.in_flight >= 1:
+    if (
+        not is_reachable
+        or facts.is_app_waiting
+        or SqlMetric.IN_FLIGHT not in facts.rates.rates
+        or facts.rates.in_flight >= 1
+    ):
         return None
     return SqlExplanation(
         Layer.CLIENT,

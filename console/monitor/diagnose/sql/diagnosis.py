@@ -10,10 +10,12 @@ from console.model.sql.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplan
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA
 from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
+from console.monitor.impact.app_text import list_affected
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
+from .apps import write_app_headline
 from .causes import explain_sql_incident, is_sql_incident
 
 # These only rank the diagnosis. Unlike the confidence of a fault signature, they are not calibrated.
@@ -21,7 +23,6 @@ NAMED_CAUSE_CONFIDENCE = 0.9
 UNKNOWN_CAUSE_CONFIDENCE = 0.5
 RECOVERY_RATIO = 1.3
 PEAK_SHARE = 0.6  # Below this fraction of its peak, an incident is fading.
-_INDEPENDENT_CAUSES = (SqlCause.READ_ONLY, SqlCause.SCHEMA_MISMATCH)  # No fault leads to these.
 _LAYER_NAMES = {
     Layer.CLIENT: "the client",
     Layer.PROXY: "the proxy",
@@ -47,7 +48,7 @@ def choose_explanation(
     if incident.components:  # A server's symptoms may only coincide with the outage.
         is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
         is_above_storage = is_specific and explanation.layer not in (None, Layer.STORES, Layer.PD)
-        is_better = explanation.cause in _INDEPENDENT_CAUSES or (is_above_storage and not is_fault_certain)
+        is_better = explanation.cause.is_independent or (is_above_storage and not is_fault_certain)
         return explanation if is_better else None
     return None if is_fault_certain and explanation.layer in (None, Layer.STORES, Layer.PD) else explanation
 
@@ -122,6 +123,8 @@ def apply_explanation(
         stalled_s = impact.stalled_s
         lasted = format_duration(stalled_s or incident.cause_ended - incident.began)
         headline = f"SQL clients were {'stalled' if stalled_s else 'affected'} for {lasted}."
+    app_headline = write_app_headline(explanation, impact, is_over=incident.cause_ended is not None)
+    headline = app_headline or headline
     clients = _describe_clients(explanation, incident, impact)
 
     hypothesis = Hypothesis(
@@ -152,6 +155,8 @@ def apply_explanation(
 def _describe_clients(explanation: SqlExplanation, incident: Incident, impact: ImpactSummary) -> tuple[str, ...]:
     """Prefer the symptoms if only some requests are rejected, or if there was no baseline to compare with."""
     symptoms = [finding.text for finding in incident.findings if finding.symptom.has(Trait.SQL)]
+    if list_affected(impact):
+        return tuple(list_impact_sentences(impact, is_open=incident.ended is None, names_unaffected=False))
     if symptoms and (not impact.periods or (explanation.is_rejection and not impact.stalled_s)):
         return tuple(f"{text[:1].upper()}{text[1:]}." for text in symptoms)
     return tuple(list_impact_sentences(impact, is_open=incident.ended is None))

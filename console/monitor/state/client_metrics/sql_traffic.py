@@ -39,20 +39,45 @@ def add_scrape(
     """Add a span with what one server did between two scrapes."""
     history = traffic.servers.get(name)
     if history is None or before is None:
-        spans: tuple[SqlSpan, ...] = (SqlSpan(after.at, after.at),)
-    elif after.at <= history.spans[-1].ended:
+        return replace(traffic, servers={**traffic.servers, name: SqlHistory((SqlSpan(after.at, after.at),))})
+    if after.at <= history.spans[-1].ended:
         return traffic
-    else:
-        counts = _read_counts(after)
-        start_time = "process_start_time_seconds"
-        if after.values.get(start_time) == before.values.get(start_time):  # otherwise the counters were reset
-            counts = _subtract(counts, before.values)
-            counts = _subtract(counts, history.estimated)  # already counted by `_add_downtime`
-        began = history.spans[-1].ended
-        counts[SqlMetric.IN_FLIGHT] = in_flight * (after.at - began)
-        counts[SqlMetric.CONNECTIONS] = after.values.get(SqlMetric.CONNECTIONS, 0.0) * (after.at - began)
-        spans = (*history.spans, SqlSpan(began, after.at, counts))
-    return replace(traffic, servers={**traffic.servers, name: SqlHistory(spans)})
+    counts = _read_counts(after)
+    start_time = "process_start_time_seconds"
+    if after.values.get(start_time) == before.values.get(start_time):  # otherwise the counters were reset
+        counts = _subtract(counts, before.values)
+        counts = _subtract(counts, history.estimated)  # already counted by `_add_downtime`
+    polls = min(history.polls, max(0.0, counts.get(SqlMetric.STATEMENTS, 0.0) - counts.get(SqlMetric.ERRORS, 0.0)))
+    if polls:
+        counts = _subtract(
+            counts, {SqlMetric.STATEMENTS: polls, SqlMetric.TIMED: polls, SqlMetric.SECONDS: polls * history.poll_s}
+        )
+    began = history.spans[-1].ended
+    counts[SqlMetric.IN_FLIGHT] = in_flight * (after.at - began)
+    counts[SqlMetric.CONNECTIONS] = after.values.get(SqlMetric.CONNECTIONS, 0.0) * (after.at - began)
+    spans = (*history.spans, SqlSpan(began, after.at, counts))
+    history = SqlHistory(spans, polls=history.polls - polls, poll_s=history.poll_s)
+    return replace(traffic, servers={**traffic.servers, name: history})
+
+
+def discount_polls(traffic: SqlTraffic, polls: float, poll_s: float) -> SqlTraffic:
+    """Leave the statements with which consoles poll every server out of its next scrapes.
+
+    Another console's poll is known only afterward, so it offsets the next one.
+    """
+    servers = {
+        name: replace(history, polls=min(history.polls, polls - 1) + polls, poll_s=poll_s)
+        for name, history in traffic.servers.items()
+    }
+    return replace(traffic, servers=servers)
+
+
+def is_server_lost(cluster: Cluster, name: str) -> bool:
+    """Return whether a TiDB server is known to serve nobody. One that is only unreachable may still be serving."""
+    is_lost = (
+        cluster.get_port_probe(name).lost and evaluate_component(cluster, name, Role.TIDB).condition is Condition.LOST
+    )
+    return is_lost or is_down(cluster, name)
 
 
 def take_intervals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[TrafficSample]]:
@@ -60,11 +85,8 @@ def take_intervals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[Traff
     traffic = cluster.sql_traffic
     servers = dict[str, SqlHistory]()
     for name, history in traffic.servers.items():
-        probe = cluster.get_port_probe(name)
-        # An unreachable server may still be serving, so its traffic is unknown until it is scraped or found down.
-        is_lost = probe.lost and evaluate_component(cluster, name, Role.TIDB).condition is Condition.LOST
-        if is_lost or is_down(cluster, name):
-            history = _add_downtime(history, probe.down_since or now, now)
+        if is_server_lost(cluster, name):
+            history = _add_downtime(history, cluster.get_port_probe(name).down_since or now, now)
         if now - history.spans[-1].ended <= MAX_SCRAPE_AGE_S:
             servers[name] = history
     if not servers:

@@ -98,6 +98,7 @@ class SummaryReader:
             errors=max(0, self.counters.errors - old_counters.errors),
             p99_us=total.p99_us,
             spent_us=spent_us,
+            average_ops=total.count / total.takes_s,
         )
         self.intervals = (*self.intervals, interval)
 

@@ -24,7 +24,7 @@ from console.platforms.docker.engine import EngineError
 from ..lab import LAB_LABEL, DockerLab
 from . import probe_cache
 
-HELPER_IMAGE = "chaos-console/nettools:1"
+HELPER_IMAGE = "chaos-console/nettools:2"  # an engine rebuilds the image only if the tag changes
 BUILD_IMAGE_HINT = "`chaos-console dev nettools` builds it on the engine"
 READY_TIMEOUT_S = 12.0
 EXTRA_LIFETIME_S = 8.0  # the helper exits this long after its injection expires

@@ -28,7 +28,7 @@ HEAD_START_S = 1.0  # for the proxy, which a firewall makes hang until the API s
 REQUEST_TIMEOUT_S = 4.0
 CHECK_PERIOD_S = 5.0  # while the proxy does not respond
 FALLBACK_CHECK_PERIOD_S = 30.0  # while port-forwards are used
-MAX_CHECKED_PODS = 5  # per port
+MAX_CHECKED_PODS = 5  # per port, unless all of them fail
 _TIMED_OUT = "timed out"
 LOG = logging.getLogger(__name__)
 
@@ -123,7 +123,7 @@ class PortRoute:
         is_due = now >= max(self._next_check_at, self._unanswered_since + HEAD_START_S)
         if is_due and (endpoints := self._pods.list_running(self.port)):
             self._next_check_at = math.inf
-            self._check = asyncio.create_task(self._choose_route(_sample(endpoints)), name="route check")
+            self._check = asyncio.create_task(self._choose_route(endpoints), name="route check")
             self._first_check = self._first_check or self._check
         if self._first_check is None or self._first_check.done():
             return True
@@ -141,12 +141,15 @@ class PortRoute:
 
     async def _choose_route(self, endpoints: list[Endpoint]) -> None:
         try:
-            failure = await self._probe_proxy(endpoints, then_probe_tunnels=endpoints)
+            sample = _sample(endpoints)
+            failure = await self._probe_proxy(sample, then_probe_tunnels=sample)
             self._has_proxy_worked |= not failure
             controls = await self._list_controls(endpoints) if failure else []
             may_have_started = failure not in ("", _TIMED_OUT) and not self.tunnel_failure  # between the two probes
-            if controls or may_have_started:
-                failure = await self._probe_proxy(endpoints + controls)
+            # A partition may cover the whole sample, so every pod must fail before the port falls back.
+            others = [each for each in endpoints if each not in sample] if failure and not self.is_forwarded else []
+            if others or controls or may_have_started:
+                failure = await self._probe_proxy(others + controls + sample)
             self.proxy_failure = failure
             if not failure:
                 self.is_forwarded = False
@@ -176,9 +179,9 @@ class PortRoute:
         A single PD member needs none. Nothing works without it, and its partition still shows in the store states.
         """
         may_be_fault = self._has_proxy_worked and not self.is_forwarded
-        if not may_be_fault and len(endpoints) == 1 and self.port != Role.PD.traits.port:
+        if not may_be_fault and len(endpoints) == 1 and endpoints[0].health_path != Role.PD.traits.path:
             may_be_fault = not await self._pods.is_reporting(endpoints[0].pod_path)
-        return _sample([each for each in self._pods.list_running() if each.port != self.port]) if may_be_fault else []
+        return [each for each in self._pods.list_running() if each.port != self.port] if may_be_fault else []
 
     async def close(self) -> None:
         if self._check is not None:

@@ -9,6 +9,8 @@ class ErrorCode(Enum):
     """A MySQL error number, with the class that TiDB's metrics prefix it with. Connection errors have no class."""
 
     TOO_MANY_CONNECTIONS = 1040, "", "Too many connections"
+    ACCESS_DENIED = 1045, "", "Access denied for user"
+    TABLE_ACCESS_DENIED = 1142, "planner", "Command denied to user for table"
     READ_ONLY = 1836, "planner", "Running in read-only mode"
     NO_SUCH_TABLE = 1146, "schema", "Table doesn't exist"
     LOCK_WAIT_TIMEOUT = 1205, "tikv", "Lock wait timeout exceeded; try restarting transaction"
@@ -24,6 +26,11 @@ class ErrorCode(Enum):
         self.number = number
         self.error_class = error_class
         self.message = message
+
+    @property
+    def precedes_execution(self) -> bool:
+        """Whether the statement fails before it runs, so that the statement summary omits it."""
+        return self.error_class in ("planner", "schema")
 
 
 class SqlError(Exception):

@@ -14,7 +14,7 @@ from .balancer import REFUSING_STATES, LoadBalancer
 from .connection import SqlConnection
 from .errors import ErrorCode, SqlError
 from .server import LEASE_S, SQL_PORT, TidbServer
-from .session import SharedState, TidbSession
+from .session import CONSOLE_LOGIN, Login, SharedState, TidbSession
 from .statements import Rows, Statement, find_handler
 from .tables import Catalog
 
@@ -46,7 +46,7 @@ class SqlLayer:
         self._kernel.repeat(LEASE_S / 3, 0.0, server.renew_lease)
         server.start_serving()
 
-    async def connect(self, host: str) -> TidbSession:
+    async def connect(self, host: str, login: Login = CONSOLE_LOGIN) -> TidbSession:
         """Log in through the load balancer, or directly at a server's name or IP address."""
         await TimelineWait(STATEMENT_S[0])
         is_proxied = host == BALANCER_HOST
@@ -58,11 +58,18 @@ class SqlLayer:
         except BaseException:
             connection.is_closed = True
             raise
-        if self.shared.is_at_connection_limit:
+        shared = self.shared
+        counters = connection.server.counters
+        if shared.is_at_connection_limit or login.user in shared.users_with_wrong_password:
+            code = ErrorCode.TOO_MANY_CONNECTIONS if shared.is_at_connection_limit else ErrorCode.ACCESS_DENIED
             connection.is_closed = True
-            raise SqlError(ErrorCode.TOO_MANY_CONNECTIONS)
-        connection.server.counters.connections.append(lambda: connection.is_open)
-        return TidbSession(self.shared, connection)
+            counters.failed_logins += code is ErrorCode.ACCESS_DENIED
+            counters.by_user.add_error(login.user, code.number, self._kernel.get_wall_time())
+            raise SqlError(code)
+        counters.connections.append(lambda: connection.is_open)
+        session = TidbSession(shared, connection, login)
+        shared.sessions = [each for each in shared.sessions if each.connection.is_open] + [session]
+        return session
 
     def _connect_directly(self, host: str) -> SqlConnection:
         for server in self.servers.values():
@@ -92,13 +99,19 @@ class SqlLayer:
         try:
             handler, match = find_handler(text)
             statement = Statement(session, match, values)
-            if table_name := statement.table_name:
-                await session.wait_for_quota()
-            rows = await handler(statement)
-            await TimelineWait(session.latency_s)
+            table_name = statement.table_name
+            is_write = text.startswith(("INSERT", "UPDATE"))
+            if is_write and session.login.user in self.shared.users_without_write_privilege:
+                raise SqlError(ErrorCode.TABLE_ACCESS_DENIED)
+            with session.track_statement(text, table_name):
+                if table_name:
+                    await session.wait_for_quota()
+                rows = await handler(statement)
+                await TimelineWait(session.latency_s)
         except SqlError as error:
             if error.code.error_class:
                 counters.errors[error.code] += 1
+                counters.by_user.add_error(session.login.user, error.code.number, self._kernel.get_wall_time())
             raise
         finally:
             counters.in_flight -= 1

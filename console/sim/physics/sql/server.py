@@ -16,6 +16,7 @@ from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.store.numbers import STORE_PORT
 
 from .errors import ErrorCode
+from .summary import UserSummary
 
 SQL_PORT = Role.TIDB.traits.client_port
 SQL_STATUS_PORT = Role.TIDB.traits.port
@@ -39,6 +40,8 @@ class SqlCounters:
     errors: Counter[ErrorCode] = field(default_factory=Counter)
     store_requests: Counter[int] = field(default_factory=Counter)
     summary: Counter[tuple[str, str]] = field(default_factory=Counter)  # executions by statement and table
+    by_user: UserSummary = field(default_factory=UserSummary)
+    failed_logins: int = 0
     connections: list[Callable[[], bool]] = field(default_factory=list)  # each returns whether it is still open
 
     def count_connections(self) -> int:

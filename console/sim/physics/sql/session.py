@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from console.sim.physics.network.fabric import ConnectionState, draw_wire_delay
 from console.sim.physics.pd.cluster import PdCluster
@@ -15,12 +18,22 @@ from console.sim.physics.store.region import Region
 from .connection import POLL_S, SqlConnection
 from .errors import ErrorCode, SqlError
 from .server import TidbServer
+from .summary import build_summary_key
 from .tables import Catalog
 
 MAX_BACKOFF_S = 40.0  # how long TiDB retries a region or PD, at the default `tidb_backoff_weight`
 KEEPALIVE_S = 13.0  # `grpc-keepalive-time` plus its timeout, after which TiDB gives up on a silent store
 LOCK_WAIT_TIMEOUT_S = 50.0  # the default `innodb_lock_wait_timeout`
 STALENESS_S = 1.0
+
+
+class Login(NamedTuple):
+    user: str
+    database: str = ""  # the session's default database
+
+
+CONSOLE_LOGIN = Login("root")
+APP_LOGIN = Login("shop", "shop")
 
 
 @dataclass
@@ -31,6 +44,9 @@ class SharedState:
     data: RawData
     catalog: Catalog
     servers: dict[str, TidbServer] = field(default_factory=dict)
+    sessions: list[TidbSession] = field(default_factory=list)  # may include closed ones
+    users_without_write_privilege: set[str] = field(default_factory=set)
+    users_with_wrong_password: set[str] = field(default_factory=set)
     locks: dict[bytes, TidbSession] = field(default_factory=dict)
     lock_waits: dict[TidbSession, bytes] = field(default_factory=dict)  # the key that each session waits for
     last_session_id: int = 0
@@ -46,11 +62,14 @@ class TidbSession:
     Transactions are pessimistic. Writes are buffered, and applied in one step once all their regions can commit.
     """
 
-    def __init__(self, shared: SharedState, connection: SqlConnection) -> None:
+    def __init__(self, shared: SharedState, connection: SqlConnection, login: Login) -> None:
         shared.last_session_id += 1
         self.id = shared.last_session_id
         self.shared = shared
         self.connection = connection
+        self.login = login
+        self.digest = ""  # of the running statement
+        self.state_since = shared.pd.kernel.now  # when it became busy or idle
         self.lock_wait_timeout_s = LOCK_WAIT_TIMEOUT_S
         self.began_at: float | None = None  # of the open transaction
         self.latency_s = 0.0  # network and disk time of the current statement, which the caller waits for at its end
@@ -60,6 +79,27 @@ class TidbSession:
         self._rng = self._kernel.chance("sql")
         self._locked_keys: list[bytes] = []
         self._writes: dict[bytes, bytes] = {}
+
+    @contextlib.contextmanager
+    def track_statement(self, text: str, table_name: str) -> Iterator[None]:
+        """Show a statement in the process list during a block, and then count it in the statement summary."""
+        summary = self._server.counters.by_user
+        key = build_summary_key(self.login.user, self.login.database or table_name.partition(".")[0], text)
+        began = self._kernel.get_wall_time()
+        self.digest = key.digest
+        self.state_since = self._kernel.now
+        has_run = has_failed = True
+        try:
+            yield
+            has_failed = False
+        except SqlError as error:
+            has_run = not error.code.precedes_execution
+            raise
+        finally:
+            self.digest = ""
+            self.state_since = self._kernel.now
+            if has_run:
+                summary.add_statement(key, began, self._kernel.get_wall_time(), has_failed=has_failed)
 
     async def begin(self) -> None:
         await self.fetch_timestamp()

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+import time
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache
+from functools import lru_cache, reduce
 from typing import Any
 
 from msgspec import Struct
 
 from .errors import ErrorCode, SqlError
-from .server import SQL_STATUS_PORT
+from .server import SQL_PORT, SQL_STATUS_PORT
 from .session import TidbSession
+from .summary import WINDOW_S, StatementTotals
 from .tables import Table
 
 Rows = list[tuple[Any, ...]]
+HISTORY_S = 3600
 _TABLE = r"(?P<table>[\w`.]+)"
 
 
@@ -182,8 +185,55 @@ async def _list_blockers(statement: Statement) -> Rows:
     rows: Rows = []
     for (blocker, table), count in waiters.items():
         state = "LockWaiting" if blocker in shared.lock_waits else "Idle"
-        rows.append((blocker.id, "root", now - (blocker.began_at or now), state, count, table))
+        rows.append((blocker.id, blocker.login.user, now - (blocker.began_at or now), state, count, table))
     return rows
+
+
+@_answers(r"SELECT /\*.*?\*/ 'server', @@hostname")
+async def _count_by_user(statement: Statement) -> Rows:
+    session = statement.session
+    server = session.connection.server
+    summary = server.counters.by_user
+    rows: Rows = [("server", server.name, str(SQL_PORT), "", 1, 0, 0, 0, 0)]
+
+    window = summary.windows[-1]
+    groups = defaultdict[tuple[str, str, str], StatementTotals](StatementTotals)
+    for key, totals in window.statements.items():
+        groups[key.user, key.database, key.category].add(totals)
+    for group, totals in groups.items():
+        times = map(_format_time, (totals.last_seen, window.began))
+        rows.append(("statements", *group, totals.executions, totals.errors, int(totals.seconds * 1e9), *times))
+
+    for (user, number), errors in summary.errors.items():
+        age_s = int(session.shared.pd.kernel.get_wall_time() - errors.last_seen)
+        rows.append(
+            ("errors", user, "", str(number), errors.count, int(errors.last_seen - errors.first_seen), age_s, 0, 0)
+        )
+
+    ages = defaultdict[tuple[str, str, str], list[int]](list)
+    for other in session.shared.sessions:
+        if other is not session and other.connection.server is server and other.connection.is_open:
+            age_s = int(session.shared.pd.kernel.now - other.state_since)
+            ages[*other.login, other.digest if age_s else ""].append(age_s)
+    return rows + [("sessions", *group, len(each), max(each), 0, 0, 0) for group, each in ages.items()]
+
+
+def _format_time(unix_time: float) -> int:
+    """Return a timestamp as MySQL converts it to a number."""
+    return reduce(lambda digits, part: 100 * digits + part, time.gmtime(unix_time)[:6])
+
+
+@_answers(r"SELECT /\*.*?\*/ digest, SUM\(exec_count\)")
+async def _sum_latencies(statement: Statement) -> Rows:
+    session = statement.session
+    oldest_end = session.shared.pd.kernel.get_wall_time() - HISTORY_S
+    digests = defaultdict[str, StatementTotals](StatementTotals)
+    for window in session.connection.server.counters.by_user.windows:
+        for key, totals in window.statements.items():
+            is_selected = key.digest in statement.values and key.category in ("work", "commit", "control")
+            if is_selected and window.began + WINDOW_S >= oldest_end:
+                digests[key.digest].add(totals)
+    return [(digest, totals.executions, totals.seconds) for digest, totals in digests.items()]
 
 
 @_answers("SHOW GRANTS")

@@ -49,7 +49,7 @@ def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection =
         instances={"tidb0": Instance("tidb0", "tidb0", Role.TIDB, "running", zone="a")},
         workload=Workload((build_traffic(t=t, ops=0, errors=7, error_codes=(("2013", 7),)),)),
         reads=OwnReads((ReadRound(seconds=1, regions=8, t=t, timestamp_waited_s=0),)),
-        sql=SqlEvidence(samples, (probe,), inspection),
+        sql=SqlEvidence(samples, (probe,), inspection=inspection),
     )
 
 

@@ -1,0 +1,102 @@
+"""Hides SQL user and database names from a demo's audience."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import TypeVar
+
+import msgspec
+
+from console.model.cluster import Cluster
+from console.model.observation import Observation
+from console.model.sql.app_traffic import APPS_KIND, OTHER_APPS, AppRound
+from console.model.sql.sql_evidence import INSPECTION_KIND, LOGIN_KIND, SQL_MONITOR, SqlInspection
+from console.util.private_text import hide_private
+from console.util.structs import replace
+
+HIDDEN_NAME = "hidden"
+MAX_TEXT_LENGTH = 400  # the limit of `sql_evidence.Text`, which longer aliases could exceed
+_IDENTIFIER = re.compile(r"`([^`]*)`( \.)?")  # in a normalized statement, with the dot that follows a database
+_ACCOUNT = re.compile(r"'[^']*'@'[^']*'")  # in a GRANT statement
+_Value = TypeVar("_Value")
+
+
+class SqlAliases:
+    """Renames apps to `app1`, `app2` and so on before the pipeline sees them, so that no text can contain a real name.
+
+    Users and databases that are not apps become `HIDDEN_NAME`.
+    """
+
+    def __init__(self) -> None:
+        self._aliases = {OTHER_APPS: OTHER_APPS}
+
+    def mask_observation(self, obs: Observation) -> Observation:
+        if obs.src != SQL_MONITOR:
+            return obs
+        masked: object
+        if obs.kind == APPS_KIND:
+            masked = self._mask_round(msgspec.convert(obs.data, AppRound))
+        elif obs.kind == INSPECTION_KIND:
+            masked = self._mask_inspection(msgspec.convert(obs.data, SqlInspection))
+        elif obs.kind == LOGIN_KIND:
+            masked = hide_private(str(obs.data))
+        else:
+            return obs
+        return Observation(obs.t, obs.src, obs.kind, msgspec.to_builtins(masked))
+
+    def mask_cluster(self, cluster: Cluster) -> Cluster:
+        """Rename what was observed before the demo began."""
+        apps = replace(
+            cluster.apps, loads=self._rename(cluster.apps.loads), latest=self._mask_round(cluster.apps.latest)
+        )
+        inspection = cluster.sql.inspection and self._mask_inspection(cluster.sql.inspection)
+        sql = replace(cluster.sql, inspection=inspection, login_problem=hide_private(cluster.sql.login_problem))
+        return replace(cluster, apps=apps, sql=sql)
+
+    def _assign_alias(self, app: str) -> str:
+        return self._aliases.setdefault(app, f"app{len(self._aliases)}")
+
+    def _rename(self, by_app: Mapping[str, _Value]) -> dict[str, _Value]:
+        return {self._assign_alias(name): value for name, value in by_app.items()}
+
+    def _mask_round(self, latest: AppRound) -> AppRound:
+        apps = self._rename(latest.apps)
+        unmeasured = tuple(map(self._assign_alias, latest.unmeasured))
+        suspects = tuple(map(self._assign_alias, latest.suspects))
+        return replace(
+            latest, apps=apps, unmeasured=unmeasured, suspects=suspects, problem=_ACCOUNT.sub("USER", latest.problem)
+        )
+
+    def _mask_inspection(self, found: SqlInspection) -> SqlInspection:
+        return replace(
+            found,
+            transactions=tuple(
+                replace(each, user=self._mask_name(each.user), table=self._mask_table(each.table))
+                for each in found.transactions
+            ),
+            statements=tuple(
+                replace(each, user=self._mask_name(each.user), text=self._mask_statement(each.text))
+                for each in found.statements
+            ),
+            ddl_jobs=tuple(replace(each, target=self._mask_table(each.target)) for each in found.ddl_jobs),
+            problem=hide_private(found.problem),
+        )
+
+    def _mask_name(self, name: str) -> str:
+        return name and self._aliases.get(name, HIDDEN_NAME)
+
+    def _mask_table(self, target: str) -> str:
+        """Mask `database.table` or `database`."""
+        database, dot, table = target.rpartition(".")
+        return f"{self._mask_name(database)}.{self._aliases.get(table, table)}" if dot else self._mask_name(target)
+
+    def _mask_statement(self, text: str) -> str:
+        def mask(match: re.Match[str]) -> str:
+            return (
+                f"`{self._mask_name(match[1])}`{match[2] or ''}" if match[2] or match[1] in self._aliases else match[0]
+            )
+
+        if text.count("`") % 2:  # It was truncated within a name.
+            text = f"{text.rpartition('`')[0]}…"
+        return _IDENTIFIER.sub(mask, text)[:MAX_TEXT_LENGTH]

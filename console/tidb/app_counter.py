@@ -1,0 +1,274 @@
+"""Turns consecutive polls of the TiDB servers into what each app did in between."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from statistics import fmean
+
+from console.model.sql.app_traffic import IDLE_APP_S, MAX_APPS, MAX_ROUND_AGE_S, OTHER_APPS, AppCounts, AppRound
+from console.model.sql.error_codes import read_error_codes
+from console.monitor.impact.thresholds import MIN_CLIENT_OPS, MIN_HUNG_SESSIONS
+
+from .app_names import MIN_APP_REQUESTS, AppNames
+from .app_queries import MAX_ROWS, Category, ServerCounters, Sessions, Totals
+from .shared_user_errors import SharedUserErrors
+
+MAX_WASTED_PER_TRANSACTION = 4  # statements that can succeed in a transaction before the one that fails it
+WAITING_RATIO = 10.0  # to a statement's mean latency
+SUMMARY_DISABLED = "the statement summary is disabled (tidb_enable_stmt_summary)"
+TOO_MANY_ROWS = f"a TiDB server has over {MAX_ROWS:,} combinations of user, database and error"
+_NO_TOTALS = Totals()
+
+
+@dataclass
+class _Tally:
+    """One app's activity in a round."""
+
+    successes: int = 0
+    failures: int = 0  # statements that failed while running
+    seconds: float = 0.0
+    commits: int = 0
+    is_hidden: bool = False  # it ran statements on a server whose evictions may have offset them
+    databases: set[str] = field(default_factory=set)  # in which it began or rolled back a transaction, or did work
+    errors: Counter[str] = field(default_factory=Counter)
+    waiting: int = 0
+    waited_s: int = 0
+    pending: int = 0
+    pending_s: int = 0
+
+
+class AppCounter:
+    """Compares each poll of all servers with the previous one.
+
+    A round is not measured if a server has joined, left or restarted, or if its summary has rolled over. Errors do not
+    roll over, so they are added to the next round that is measured.
+    """
+
+    def __init__(self) -> None:
+        self._names = AppNames()
+        self._shared_errors = SharedUserErrors()
+        self._previous: dict[str, ServerCounters] = {}
+        self._polled_at = 0.0
+        self._errors = Counter[tuple[str, str]]()  # not yet reported
+        self._hidden_errors: dict[str, Counter[str]] = {}  # of the apps that were not measured in the last round
+        self._active_at: dict[str, float] = {}  # the apps that have a place of their own
+
+    def count(self, t: float, servers: Sequence[ServerCounters], usual: Mapping[str, Totals]) -> AppRound:
+        """Return the round that ends with this poll.
+
+        Args:
+            usual: The totals of the statements that sessions are running, by digest.
+        """
+        previous = self._previous if t - self._polled_at <= MAX_ROUND_AGE_S else {}
+        seconds = t - self._polled_at
+        self._previous = {each.server: each for each in servers}
+        self._polled_at = t
+        poll_s = _measure_poll(servers)
+        if not all(each.is_summary_enabled and not each.is_truncated for each in servers):
+            self._previous = {}
+            return AppRound(problem=TOO_MANY_ROWS if any(each.is_truncated for each in servers) else SUMMARY_DISABLED)
+
+        self._names.learn(servers)
+        pairs = [(previous[each.server], each) for each in servers if each.server in previous]
+        if not pairs:
+            self._errors.clear()
+        for before, after in pairs:
+            self._errors += after.errors - before.errors
+        is_continuous = [self._is_continuous(before, after) for before, after in pairs]
+        if previous.keys() != self._previous.keys() or not all(is_continuous):
+            return AppRound(poll_s=poll_s)
+
+        tallies = defaultdict[str, _Tally](_Tally)
+        unfinished = Counter[str]()  # transactions that began or rolled back, less those that committed, by database
+        monitoring = sum(self._add_statements(before, after, tallies, unfinished) for before, after in pairs)
+        sessions = [each for server in servers for each in server.sessions]
+        self._add_errors(servers, sessions, tallies)
+        self._add_waits(sessions, usual, tallies)
+        for tally in tallies.values():
+            if not tally.commits:
+                failed = min(
+                    tally.errors.total() + tally.waiting, sum(max(0, unfinished[each]) for each in tally.databases)
+                )
+                tally.successes = max(0, tally.successes - MAX_WASTED_PER_TRANSACTION * failed)
+        apps, unmeasured = self._group_apps(t, tallies)
+        suspects = sorted(self._list_suspects(servers) - apps.keys())[:MAX_APPS]
+        has_check = (
+            sum(_count_rise(before, after, Category.CHECK) for before, after in pairs) > MIN_CLIENT_OPS * seconds
+        )
+        polls = fmean(_count_rise(before, after, Category.POLL) for before, after in pairs)
+        return AppRound(
+            round(seconds, 3),
+            apps,
+            unmeasured,
+            tuple(suspects),
+            monitoring,
+            has_check,
+            max(1.0, round(polls, 2)),
+            poll_s,
+        )
+
+    def _list_suspects(self, servers: Sequence[ServerCounters]) -> set[str]:
+        """Return the apps with a recent error. A short observation must wait for their next attempt."""
+        keys = {key for server in servers for key in server.recent_errors}
+        unnamed = (
+            user
+            for user, code in keys
+            if not self._names.list_by_user(user) and self._is_failing_app(servers, user, code)
+        )
+        return {*unnamed, *(name for user, _ in keys for name in self._names.list_by_user(user))}
+
+    def _is_failing_app(self, servers: Sequence[ServerCounters], user: str, code: str) -> bool:
+        """Return whether a user without work has had more than a few errors, but not for so long that nobody minds."""
+        is_standing = any((user, code) in server.standing_errors for server in servers)
+        is_failing = not is_standing and sum(server.errors[user, code] for server in servers) >= MIN_APP_REQUESTS
+        return not self._names.is_monitor(user) and (is_failing or user in self._active_at)
+
+    def _is_continuous(self, before: ServerCounters, after: ServerCounters) -> bool:
+        """Return whether a server's counts can be subtracted. If some have moved to another user, merge those users."""
+        if before.window != after.window:
+            return False
+        evicted = _count_rise(before, after, Category.EVICTED)
+        by_database = Counter[str]()
+        shrunk = set[str]()
+        for client, category in before.statements.keys() | after.statements.keys():
+            if category is Category.WORK:
+                key = client, category
+                rise = (
+                    after.statements.get(key, _NO_TOTALS).executions - before.statements.get(key, _NO_TOTALS).executions
+                )
+                by_database[client.database] += rise
+                if rise < -evicted:
+                    shrunk.add(client.database)
+        if evicted < 0 or any(by_database[database] < -evicted for database in shrunk):
+            return False  # The summary was cleared.
+        for database in shrunk:
+            self._names.merge_users(database)
+        return True
+
+    def _add_statements(
+        self, before: ServerCounters, after: ServerCounters, tallies: defaultdict[str, _Tally], unfinished: Counter[str]
+    ) -> int:
+        """Add one server's statements to the tallies, and return how many were not an app's."""
+        work = defaultdict[str, list[tuple[Totals, Totals]]](list)
+        monitoring = 0
+        for key in before.statements.keys() | after.statements.keys():
+            client, category = key
+            old = before.statements.get(key, _NO_TOTALS)
+            new = after.statements.get(key, _NO_TOTALS)
+            if old == new:
+                continue
+            succeeded = (new.executions - new.errors) - (old.executions - old.errors)
+            name = self._names.find(client)
+            if category is Category.CONTROL:
+                unfinished[client.database] += succeeded
+            elif category is Category.COMMIT:
+                unfinished[client.database] -= succeeded
+            elif category is Category.MONITORING or (name is None and category is Category.SETUP):
+                monitoring += succeeded
+            if name is not None and category in (Category.WORK, Category.COMMIT, Category.CONTROL):
+                tally = tallies[name]
+                tally.databases.add(client.database)
+                tally.failures += max(0, new.errors - old.errors)
+                if category is Category.COMMIT:
+                    tally.commits += max(0, succeeded)
+                elif category is Category.WORK:
+                    work[name].append((old, new))
+
+        has_evicted = _count_rise(before, after, Category.EVICTED) > 0
+        for name, pairs in work.items():
+            successes = sum((new.executions - new.errors) - (old.executions - old.errors) for old, new in pairs)
+            tallies[name].successes += max(0, successes)
+            tallies[name].seconds += max(0.0, sum(new.seconds - old.seconds for old, new in pairs))
+            has_run = any(new.last_seen > old.last_seen for old, new in pairs)
+            has_only_failed = not successes and any(new.errors > old.errors for old, new in pairs)
+            tallies[name].is_hidden |= has_evicted and has_run and successes <= 0 and not has_only_failed
+        return max(0, monitoring)
+
+    def _add_errors(
+        self, servers: Sequence[ServerCounters], sessions: Sequence[Sessions], tallies: defaultdict[str, _Tally]
+    ) -> None:
+        connected = {name for each in sessions if (name := self._names.find(each.client))}
+        self._shared_errors.begin_round([name for name, tally in tallies.items() if tally.successes], self._active_at)
+        for (user, code), count in self._errors.items():
+            names = self._names.list_by_user(user)
+            if len(names) > 1:
+                failures = {name: tallies[name].failures for name in names}
+                for name, share in self._shared_errors.assign((user, code), count, failures, connected).items():
+                    tallies[name].errors[code] += share
+            elif names:
+                tallies[names[0]].errors[code] += count
+            elif self._is_failing_app(servers, user, code):
+                tallies[self._name_idle_user(user, sessions)].errors[code] += count
+        self._errors.clear()
+
+    def _name_idle_user(self, user: str, sessions: Iterable[Sessions]) -> str:
+        """Name a user with errors and no work in the summary. It may have been failing since before the window."""
+        clients = (each.client for each in sessions if each.client.user == user)
+        return next((each.database for each in clients if self._names.is_merged(each.database)), user)
+
+    def _add_waits(
+        self, sessions: Iterable[Sessions], usual: Mapping[str, Totals], tallies: defaultdict[str, _Tally]
+    ) -> None:
+        """Count the sessions that hang. An export or a batch job is slow too, but no slower than usual."""
+        for each in sessions:
+            totals = usual.get(each.digest, _NO_TOTALS)
+            name = self._names.find(each.client)
+            if each.digest and not totals.executions and (name or each.size >= MIN_HUNG_SESSIONS):
+                tally = tallies[name or each.client.user or OTHER_APPS]
+                tally.pending += each.size
+                tally.pending_s = max(tally.pending_s, each.age_s)
+            elif name and totals.executions and each.age_s >= WAITING_RATIO * totals.seconds / totals.executions:
+                tallies[name].waiting += each.size
+                tallies[name].waited_s = max(tallies[name].waited_s, each.age_s)
+
+    def _group_apps(self, t: float, tallies: Mapping[str, _Tally]) -> tuple[dict[str, AppCounts], tuple[str, ...]]:
+        """Return the counts of the active apps, and the names of those that evictions hide."""
+        self._active_at = {name: at for name, at in self._active_at.items() if t - at < IDLE_APP_S}
+        groups = defaultdict[str, list[_Tally]](list)
+        for name, tally in sorted(tallies.items(), key=lambda pair: (-pair[1].successes, pair[0])):
+            if tally.successes or tally.errors or tally.waiting or tally.pending or tally.is_hidden:
+                # Users that have never worked, such as those of a password scan, must leave room for the apps.
+                limit = MAX_APPS - 1 if tally.databases or tally.waiting else MAX_APPS - MAX_APPS // 8
+                has_place = name in self._active_at or len(self._active_at) < limit
+                if has_place:
+                    self._active_at[name] = t
+                groups[name if has_place else OTHER_APPS].append(tally)
+        apps = {}
+        hidden_errors = {}
+        for name, group in groups.items():
+            errors = sum((each.errors for each in group), self._hidden_errors.get(name, Counter()))
+            if any(each.is_hidden for each in group) and not any(each.successes for each in group):
+                hidden_errors[name] = errors
+            else:
+                apps[name] = _sum_tallies(group, errors)
+        self._hidden_errors = hidden_errors
+        return apps, tuple(hidden_errors)
+
+
+def _sum_tallies(tallies: Sequence[_Tally], errors: Counter[str]) -> AppCounts:
+    successes = sum(each.successes for each in tallies)
+    finished = successes + sum(each.failures for each in tallies)
+    return AppCounts(
+        successes=successes,
+        latency_s=round(sum(each.seconds for each in tallies) / finished, 5) if successes else 0.0,
+        errors=dict(read_error_codes(errors)) if errors else {},
+        waiting=sum(each.waiting for each in tallies),
+        pending=sum(each.pending for each in tallies),
+        waited_s=max(each.waited_s for each in tallies) or max(each.pending_s for each in tallies),
+    )
+
+
+def _count_rise(before: ServerCounters, after: ServerCounters, category: Category) -> int:
+    return _sum_category(after, category).executions - _sum_category(before, category).executions
+
+
+def _sum_category(server: ServerCounters, category: Category) -> Totals:
+    rows = [totals for (_, each), totals in server.statements.items() if each is category]
+    return Totals(sum(each.executions for each in rows), seconds=sum(each.seconds for each in rows))
+
+
+def _measure_poll(servers: Sequence[ServerCounters]) -> float:
+    polls = [_sum_category(server, Category.POLL) for server in servers]
+    return round(sum(each.seconds for each in polls) / max(1, sum(each.executions for each in polls)), 5)
