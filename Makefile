@@ -80,9 +80,9 @@ nettools: .venv/run.stamp ## Build the fault helper image
 	@$(BIN)/python -m console dev nettools $(ARGS)
 
 lock: ## Update lock files after editing pyproject.toml (requires uv)
-	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -o requirements.lock pyproject.toml
-	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
-	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock
+	uv pip compile --quiet --universal --python-version 3.15 --generate-hashes --no-header -o requirements.lock pyproject.toml
+	uv pip compile --quiet --universal --python-version 3.15 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
+	uv pip compile --quiet --universal --python-version 3.15 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock
 
 .DEFAULT_GOAL := help
 help: ## Show this help

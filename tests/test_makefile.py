@@ -81,7 +81,7 @@ def run_with_old_python(project, programs, *arguments):
 
 def test_newer_interpreter_is_found(project):
     without_venv = 'case "$2" in *ensurepip*) exit 1;; esac'
-    done = run_with_old_python(project, {"python3.13": without_venv, "python3.12": f'exec {sys.executable} "$@"'})
+    done = run_with_old_python(project, {"python3": without_venv, "python3.15": f'exec {sys.executable} "$@"'})
     assert done.stdout.endswith("started\n")
     assert "Installing dependencies" in done.stderr
     assert "pip install" not in done.stdout + done.stderr
@@ -90,12 +90,12 @@ def test_newer_interpreter_is_found(project):
 @pytest.mark.parametrize(
     ("programs", "arguments", "message"),
     [
-        ({"apt-get": "", "apt-cache": ""}, [], "sudo apt-get install python3.11-venv"),
-        ({"dnf": ""}, [], "sudo dnf install python3.12"),
-        ({"brew": ""}, [], "brew install python@3.13"),
+        ({"apt-get": "", "apt-cache": ""}, [], "sudo apt-get install python3.15-venv"),
+        ({"dnf": ""}, [], "sudo dnf install python3.15"),
+        ({"brew": ""}, [], "brew install python@3.15"),
         ({}, [], "uv/install.sh"),
-        ({"uv": 'echo "uv $*"; exit 1'}, [], "uv venv --quiet --seed --python >=3.11 .venv"),
-        ({"uv": ""}, ["PYTHON=python3"], "PYTHON=python3 is not Python 3.11"),
+        ({"uv": 'echo "uv $*"; exit 1'}, [], "uv venv --quiet --seed --python >=3.15 .venv"),
+        ({"uv": ""}, ["PYTHON=python3"], "PYTHON=python3 is not Python 3.15"),
     ],
 )
 def test_missing_interpreter_stops_with_a_fix(project, programs, arguments, message):

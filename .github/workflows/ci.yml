@@ -24,12 +24,13 @@ jobs:
         job: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["cov", "crash", "longest"]'
-          || '["quick", "platforms", "thorough-1", "thorough-2", "newest-python"]') }}
+          || '["quick", "platforms", "thorough-1", "thorough-2"]') }}
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # It installs the Kubernetes API server and the newest Python.
+      - uses: actions/setup-python@v6
+      # It installs the Kubernetes API server.
       - uses: mamba-org/setup-micromamba@v3
       # As root, because the tests of faults need control groups, nftables and mounts.
       - run: sudo env "PATH=$PATH" GITHUB_ACTIONS=true .ci/run ${{ matrix.job }}
@@ -42,6 +43,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
       - run: make run ARGS=up
       - name: Kill a store and wait for the verified revert
         run: .venv/bin/chaos-console inject kill tikv1 20s --live --watch
@@ -61,7 +63,5 @@ jobs:
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
-        with:
-          python-version: "3.13"
       - run: make .venv/dev.stamp
       - run: .venv/bin/python -m pytest -m "" tests/cli/test_macos.py

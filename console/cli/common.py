@@ -8,7 +8,7 @@ import math
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -46,8 +46,6 @@ if TYPE_CHECKING:
 MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
 MAX_TIDB_SERVERS = 9
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 read_only_option = click.option("--read-only", is_flag=True, help="Refuse all injections (exit 3).")
 
 
@@ -142,7 +140,7 @@ def list_platform_options(*platforms: str) -> list[ClusterOption]:
     return options
 
 
-def platform_options(*platforms: str) -> Callable[[F], F]:
+def platform_options[F: Callable[..., Any]](*platforms: str) -> Callable[[F], F]:
     """Return a decorator that adds the options of these platforms, or of all platforms by default."""
 
     def decorate(command: F) -> F:
@@ -369,7 +367,7 @@ def parse_name_list(values: Iterable[str], what: str, choices: Collection[str]) 
     return names
 
 
-def run_async(work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) -> T:
+def run_async[T](work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) -> T:
     """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal.
 
     Blocked output does not stop the event loop. This returns once the output has been written.
@@ -380,7 +378,7 @@ def run_async(work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) ->
         return asyncio.run(_run_in_real_time(work))
 
 
-async def _run_in_real_time(work: Coroutine[Any, Any, T]) -> T:
+async def _run_in_real_time[T](work: Coroutine[Any, Any, T]) -> T:
     source_watch = asyncio.create_task(_warn_about_source_change())
     try:
         return await _run_until_signal(work)
@@ -396,7 +394,7 @@ async def _warn_about_source_change() -> None:
     click.echo(f"chaos-console: {RESTART_MESSAGE}", err=True)
 
 
-async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
+async def _run_until_signal[T](work: Coroutine[Any, Any, T]) -> T:
     install_thread_pool()
     # asyncio handles SIGINT by canceling this coroutine, and `main` maps the KeyboardInterrupt to exit code 130.
     task = asyncio.ensure_future(work)
@@ -517,7 +515,7 @@ def _count_cells(text: str) -> int:
     return cell_len(text)
 
 
-async def query_database(query: Callable[[Database], Awaitable[T]], title: str = "reading the database") -> T:
+async def query_database[T](query: Callable[[Database], Awaitable[T]], title: str = "reading the database") -> T:
     """Open the database and return the query's result. Raises CommandError on a storage error.
 
     Args:

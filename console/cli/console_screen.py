@@ -149,7 +149,7 @@ def read_theme() -> str | None:
 
     try:
         return text_file.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

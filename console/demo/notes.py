@@ -114,7 +114,7 @@ def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
             return "", {}
         is_valid = "over" in data or data.keys() >= _CHAPTER_KEYS
         return (raw.decode(), data) if is_valid else ("", {})
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "", {}
 
 

@@ -7,13 +7,13 @@ makes it pass. A flaky failure can make the result longer, but never wrong.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
-FaultT = TypeVar("FaultT")
 _Indexes = tuple[int, ...]
 
 
-async def shrink(faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]], Awaitable[bool]]) -> list[FaultT]:
+async def shrink[FaultT](
+    faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]], Awaitable[bool]]
+) -> list[FaultT]:
     """Return the smallest failing subset found. No subset is tried twice, and the empty set is never tried."""
     kept_indexes = tuple(range(len(faults)))
     passed: set[_Indexes] = set()

@@ -6,10 +6,9 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, ClassVar, Generic, NotRequired, cast
+from typing import Any, ClassVar, NotRequired, TypedDict, cast
 
 from msgspec import Struct
-from typing_extensions import TypedDict, TypeVar
 
 from console.model.cluster import Cluster
 from console.model.component import Role
@@ -25,8 +24,6 @@ from .lab import Lab
 from .pd.admin import find_leader
 from .preview.expected_symptoms import describe_symptoms
 
-T = TypeVar("T")
-LabT = TypeVar("LabT", bound=Lab)
 PREVIEW_ID = "preview"  # the `InjectionSpec.id` of a plan that is only shown, and never applied
 NOT_IN_SCRATCH = Availability(
     ok=False,
@@ -94,9 +91,6 @@ class MarkedUndo(InstanceUndo):
     """The revert plan of a fault that tags the resources it creates with the injection ID."""
 
     id: str  # the injection ID
-
-
-UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
 class UnmetHostNeed(Availability, frozen=True):
@@ -176,7 +170,7 @@ class Check(Struct, frozen=True):
     final: bool = True  # if False, the check may still pass and is retried
 
 
-class FaultKind(ABC, Generic[LabT, UndoT]):
+class FaultKind[LabT: Lab, UndoT: Undo = Any](ABC):
     """The implementation of one kind of fault, such as `kill` or `latency`.
 
     A platform creates one object per kind and uses it for every injection, so it must not hold injection state. The
@@ -302,7 +296,7 @@ def read_undo(injection: Injection) -> Undo:
     return cast("Undo", dict(injection.undo))
 
 
-async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
+async def finish_despite_cancel[T](work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
     """Run `work` to completion even if the calling task is canceled, then re-raise the cancellation.
 
     The engine executes an in-flight call whether or not the caller waits for the response. If `work` fails, its
@@ -327,7 +321,7 @@ async def require_instance(lab: Lab, undo: InstanceUndo) -> InstanceFacts:
     return replace(facts, service=str(undo.get("service") or facts.service))
 
 
-async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT) -> str:
+async def find_lost_effect[LabT: Lab, UndoT: Undo](kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT) -> str:
     """Return a message if the fault's effect has disappeared, or else an empty string.
 
     A fault whose `check_effect` can be called at any time can use this to implement `FaultKind.find_end`.

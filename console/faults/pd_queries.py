@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from console.model.component import Role
 from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
@@ -34,7 +34,6 @@ SHARED_RESPONSE_S = 0.5  # callers within this window share one PD response
 VERIFIED_STORES_PER_S = 500  # the store list is cached for one second per this many stores
 MEMBERS_CACHE_S = 3.0
 MICROSERVICES = ("tso", "scheduling")
-T = TypeVar("T")
 
 
 class _NoResponseError(ResponseError):
@@ -56,7 +55,9 @@ class QueriedLab(Protocol):
     async def list_reachable(self) -> list[InstanceFacts]:
         """Return the instances on all reachable hosts."""
 
-    async def request_once(self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
+    async def request_once[T](
+        self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float
+    ) -> T:
         """Send a request, and share its result with callers that use the same key within `keep_s` seconds."""
 
 

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from functools import cache
-from typing import Any, Generic
+from typing import Any
 
 from msgspec import Struct, field
 
@@ -29,7 +29,7 @@ from console.settings import Settings
 from console.util.installation import preload_modules
 from console.util.safe_output import clean_line
 
-from .kind import FaultKind, LabT
+from .kind import FaultKind
 from .lab import Lab
 from .network_watch import NetworkWatch
 from .scratch.host import ScratchHost
@@ -114,7 +114,7 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
     return [*messages, *((f"fault rules or files may remain in {place}", True) for place in places)]
 
 
-class Platform(ABC, Generic[LabT]):
+class Platform[LabT: Lab](ABC):
     """An environment that runs clusters: Docker, Kubernetes or plain processes.
 
     A platform opens labs, lists the fault kinds it supports, and removes leftovers of crashed consoles. It is loaded on

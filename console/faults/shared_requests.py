@@ -6,10 +6,9 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 CLEANUP_TIMEOUT_S = 8.0  # time for a canceled query to remove its helper container
-T = TypeVar("T")
 
 
 class _CachedRequest(NamedTuple):
@@ -28,7 +27,7 @@ class SharedRequests:
         self._cached_requests: dict[str, _CachedRequest] = {}
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
-    async def request_once(
+    async def request_once[T](
         self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
     ) -> T:
         """Send a request, and share its result with callers that use the same `question` key within `keep_s` seconds.
@@ -62,7 +61,7 @@ class SharedRequests:
         """Remove all cached responses. Call this when the cluster has been replaced."""
         self._cached_requests.clear()
 
-    def start_cleanup(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start_cleanup[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that removes a helper container. `close` waits for it even if the caller was canceled."""
         task = asyncio.create_task(work)
         self._cleanups.add(task)

@@ -23,7 +23,7 @@ async def check_versions(lab: Lab) -> list[DoctorCheck]:
         async with asyncio.timeout(TIMEOUT_S):
             members = read_list(read_mapping(await request_pd(lab, "GET", "/members")).get("members"))
             stores = await lab.pd_queries.list_stores()
-    except (PlatformError, TimeoutError):
+    except PlatformError, TimeoutError:
         return []
     servers = {(Role.PD, str(read_mapping(member).get("binary_version"))) for member in members}
     servers |= {(Role.STORE, str(store.get("version")).removeprefix("v")) for store in stores}

@@ -7,14 +7,12 @@ import contextlib
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from .platform import PlatformError
 
 RETRY_TIMEOUT_S = 60.0  # outlasts a PD election, and several SSH timeouts
 FIRST_DELAY_S = 0.5
 MAX_DELAY_S = 8.0
-T = TypeVar("T")
 
 
 @dataclass(kw_only=True)
@@ -36,7 +34,7 @@ class Backoff:
     report: Callable[[str], None] | None = None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def retry(
+    async def retry[T](
         self,
         request: Callable[[], Awaitable[T]],
         find_failure: Callable[[T], str] = lambda _: "",

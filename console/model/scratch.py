@@ -363,7 +363,7 @@ def _parse_value(key: str, text: str) -> object:
     """Parse a TOML number, boolean or list. Text that is not valid TOML, such as `50s`, is returned as a string."""
     try:
         value = tomllib.loads(f"value = {text}")["value"]
-    except (tomllib.TOMLDecodeError, RecursionError):
+    except tomllib.TOMLDecodeError, RecursionError:
         return text
     items = value if isinstance(value, list) else [value]
     for item in items:

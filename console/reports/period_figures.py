@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from statistics import fmean, median
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -47,7 +46,6 @@ TARGET_PASSED = 80.0  # percent of the attempts
 TARGET_ANSWER_MS = 50.0  # p95 of the per-minute latency
 TARGET_FAILED = 0.1  # percent of the requests
 TARGET_MS_BY_SERVICE = {PD_SERVICE: 500.0, CHAT_SERVICE: 2000.0}
-Measurement = TypeVar("Measurement", ClientMinute, ResponseTime)
 # User-initiated audit log actions and their display names.
 _USES = {
     "session": "session",
@@ -103,7 +101,9 @@ def _build_unrated_kpi(name: str, value: float | None, unit: str, sample: str) -
     return Kpi(name=name, value=value, unit=unit, target="-", result=result, n=sample)
 
 
-def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultTime]) -> list[Measurement]:
+def select_quiet_minutes[Measurement: (ClientMinute, ResponseTime)](
+    minutes: Sequence[Measurement], faults: Sequence[FaultTime]
+) -> list[Measurement]:
     """Return the measurements from minutes in which no injected fault affected their lab."""
     labs = {measurement.lab for measurement in minutes if measurement.lab}
     affected: set[tuple[str, int]] = set()

@@ -132,7 +132,7 @@ def _read_state(path: Path) -> Mapping[str, object]:
     """Return the saved service states by name, or nothing if they cannot be read."""
     try:
         return read_mapping(json_text.decode_json(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -19,7 +18,6 @@ HIDDEN_NAME = "hidden"
 MAX_TEXT_LENGTH = 400  # the limit of `sql_evidence.Text`, which longer aliases could exceed
 _IDENTIFIER = re.compile(r"`([^`]*)`( \.)?")  # in a normalized statement, with the dot that follows a database
 _ACCOUNT = re.compile(r"'[^']*'@'[^']*'")  # in a GRANT statement
-_Value = TypeVar("_Value")
 
 
 class SqlAliases:
@@ -57,7 +55,7 @@ class SqlAliases:
     def _assign_alias(self, app: str) -> str:
         return self._aliases.setdefault(app, f"app{len(self._aliases)}")
 
-    def _rename(self, by_app: Mapping[str, _Value]) -> dict[str, _Value]:
+    def _rename[Value](self, by_app: Mapping[str, Value]) -> dict[str, Value]:
         return {self._assign_alias(name): value for name, value in by_app.items()}
 
     def _mask_round(self, latest: AppRound) -> AppRound:

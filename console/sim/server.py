@@ -14,7 +14,6 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
-import glob
 import logging
 import os
 import shutil
@@ -26,7 +25,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from aiohttp import web
 from msgspec import Struct, field
@@ -47,7 +46,6 @@ from .physics.sql.server import SQL_STATUS_PORT
 from .physics.store.numbers import STATUS_PORT
 from .wire.kubernetes.server import KubeServer, format_kubeconfig
 
-T = TypeVar("T")
 Handler = Callable[[web.BaseRequest], Coroutine[Any, Any, web.StreamResponse]]
 # Leave log handling to the calling program, so that simulator errors never print directly to the terminal.
 LOG = logging.getLogger("console.sim")
@@ -174,7 +172,7 @@ class SimServer:
             self.close()
             raise RuntimeError("the simulator timed out during startup") from None
 
-    def call(self, fn: Callable[[World], T]) -> T:
+    def call[T](self, fn: Callable[[World], T]) -> T:
         """Run `fn(world)` in the simulator thread at the current simulated time, and return its result.
 
         Exceptions from `fn` propagate. Raises `RuntimeError` if the simulator is not running.
@@ -198,7 +196,7 @@ class SimServer:
         loop.call_soon_threadsafe(run)
         return future.result(CALL_DEADLINE_S)
 
-    async def run_in_world(self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
+    async def run_in_world[T](self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
         """Implement `WorldRunner` for another event loop. Raises ConnectionError if the simulator is not running."""
         clock = self._clock
         if self._loop is None or clock is None or self._is_closed:
@@ -380,9 +378,7 @@ class SimServer:
 
 def _remove_leftovers() -> None:
     """Remove the stale sockets and temporary directories left behind by killed simulators."""
-    # Unlike `Path.glob` in Python 3.11, this ignores a directory that another simulator removes during the search.
-    for name in glob.glob("chaos-sim-*/*.sock", root_dir=tempfile.gettempdir()):
-        path = Path(tempfile.gettempdir(), name)
+    for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/*.sock"):
         with contextlib.suppress(OSError):
             folder_stat = path.parent.lstat()
             socket_stat = path.lstat()

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.sql.session import CONSOLE_LOGIN, Login, TidbSession
 from console.sim.physics.sql.statements import Rows
 from console.sim.physics.world import World
 
-T = TypeVar("T")
-
 
 class WorldRunner(Protocol):
     """Runs a coroutine of the model in simulated time. Canceling the caller stops it."""
 
-    async def __call__(self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T: ...
+    async def __call__[T](self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T: ...
 
 
 class SimulatedConnection:
@@ -47,7 +45,7 @@ class SimulatedConnection:
         self._session.connection.is_closed = True  # The model polls this flag, so any thread can set it.
 
 
-async def _run_as_driver(run: WorldRunner, start: Callable[[World], Coroutine[Any, Any, T]]) -> T:
+async def _run_as_driver[T](run: WorldRunner, start: Callable[[World], Coroutine[Any, Any, T]]) -> T:
     try:
         return await run(start)
     except SqlError as error:

@@ -19,7 +19,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import aiosqlite
 
@@ -42,7 +42,6 @@ from .transaction import hold_transaction
 
 _REBUILT_MARK = ".rebuilt-"
 _CURSOR_CHUNK_ROWS = 64  # the default of `aiosqlite.connect`
-T = TypeVar("T")
 DATABASE_FILE = "console.db"  # in the data directory
 LOCK_RETRY_S = 0.1
 MIN_FREE_BYTES = 1 << 20  # disk space for an injection, its revert and their audit rows
@@ -122,7 +121,7 @@ class _InlineConnection(aiosqlite.Connection):
         super().__init__(lambda: connection, _CURSOR_CHUNK_ROWS)
         self._connection = connection
 
-    async def _execute(self, fn: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+    async def _execute[T](self, fn: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         return fn(*args, **kwargs)
 
     async def close(self) -> None:
@@ -233,7 +232,7 @@ class Database:
         await copy.close()
         return True
 
-    async def transact(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    async def transact[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Run `work` in a durable transaction and return its result. Raises StorageError.
 
         The transaction is committed when `work` returns, and rolled back if it raises. `work` runs in the connection's
@@ -249,7 +248,7 @@ class Database:
 
         return await self.use_connection(run_transaction)
 
-    async def use_connection(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    async def use_connection[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Run `work` in the connection's thread, without a transaction and even on a copy. Raises StorageError."""
         self._check_open()
         try:
@@ -281,7 +280,7 @@ class Database:
         """Return whether another connection has written since the last call. Raises StorageError."""
         before = self._data_version
         self._data_version = (await self.fetch_rows("PRAGMA data_version"))[0][0]
-        return self._data_version != before
+        return bool(self._data_version != before)
 
     def _check_open(self) -> None:
         if self._is_closed:  # late callers after the session ends get a regular StorageError
@@ -304,7 +303,7 @@ class Database:
         self._is_closed = True
         try:
             await self._db.close()
-        except (sqlite3.Error, ValueError):
+        except sqlite3.Error, ValueError:
             return
         finally:
             if self._lock is not None:

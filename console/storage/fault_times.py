@@ -147,7 +147,7 @@ async def _find_causes(db: Database, candidates: Sequence[Ticket]) -> list[tuple
 def _parse_services(text: str) -> frozenset[str]:
     try:
         return frozenset(str(target["service"]) for target in json.loads(text))
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return frozenset()
 
 

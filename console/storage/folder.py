@@ -61,9 +61,9 @@ def is_in_use(path: str | Path, open_flags: int = 0) -> bool:
     """Return whether any process holds a lock on a file or directory. Returns True if that cannot be determined."""
     try:
         descriptor = os.open(path, os.O_RDONLY | open_flags)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
-    except (OSError, ValueError):  # it belongs to another user
+    except OSError, ValueError:  # it belongs to another user
         return True
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

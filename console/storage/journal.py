@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from functools import lru_cache
 from sqlite3 import Connection, Row
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, TypedDict, Unpack
 
 from msgspec import Struct, to_builtins
 
@@ -23,7 +23,6 @@ from .connection import StorageError
 from .database import Database
 
 LOG = logging.getLogger(__name__)
-T = TypeVar("T")
 # Columns that are stored without conversion.
 _PLAIN_COLUMNS = (
     "id",
@@ -358,7 +357,7 @@ def _parse_injection(row: Row) -> Injection:
     """
     problems: list[str] = []
 
-    def read_column(name: str, parse: Callable[[str], T], default: T) -> T:
+    def read_column[T](name: str, parse: Callable[[str], T], default: T) -> T:
         try:
             return parse(row[name])
         except (ValueError, TypeError, AttributeError) as error:  # corrupt, or written by another version

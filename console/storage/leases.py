@@ -110,7 +110,7 @@ def read_process_stat(pid: int) -> tuple[str, str]:
         # The process name precedes these fields, and may contain spaces and parentheses.
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         return words[0], words[19]  # `state` and `starttime` in proc(5)
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return ("", "") if sys.platform == "linux" else _read_stat_without_proc(pid)
 
 
@@ -125,7 +125,7 @@ def _read_stat_without_proc(pid: int) -> tuple[str, str]:
         return "Z" if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE else "R", ""
     except psutil.ZombieProcess:
         return "Z", ""
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return "", ""
 
 
@@ -201,7 +201,7 @@ def describe_process(pid: int) -> str:
         user = _find_user_name(os.stat(f"/proc/{pid}").st_uid)
         terminal = _find_terminal_name(int(words[4]))  # `tty_nr` in proc(5)
         start_ticks = int(words[19])  # `starttime`, in clock ticks since boot
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return f"process {pid}"
     began = time.time() - read_boot_clock() + start_ticks / os.sysconf("SC_CLK_TCK")
     terminal_text = f"on {terminal}" if terminal else "without a terminal"

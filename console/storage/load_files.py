@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -19,7 +18,6 @@ from .leases import ProcessIdentity
 
 LOAD_FOLDER = "loads"
 MAX_FILE_BYTES = 20_000
-T = TypeVar("T")
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
@@ -79,11 +77,11 @@ class LoadFiles:
             self._heartbeat.unlink(missing_ok=True)
 
 
-def _read_file(path: Path, kind: type[T]) -> T | None:
+def _read_file[T](path: Path, kind: type[T]) -> T | None:
     try:
         with path.open("rb") as file:
             return msgspec.json.decode(file.read(MAX_FILE_BYTES), type=kind)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return None
 
 

@@ -198,7 +198,7 @@ def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:
             cell_offset = _read_unsigned(image, pointers + index * _CELL_POINTER_BYTES, _CELL_POINTER_BYTES)
             try:
                 yield _read_cell(image, page_start + cell_offset, page_size, usable_size)
-            except (IndexError, ValueError, KeyError, struct.error):
+            except IndexError, ValueError, KeyError, struct.error:
                 continue  # skip the corrupt row
 
 

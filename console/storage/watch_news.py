@@ -86,7 +86,7 @@ def read_unsent_alerts(home: Path, lab: str) -> tuple[UnsentAlert, ...]:
     try:
         content = text_file.read_file(_get_path(home, lab), caps.SETTINGS_FILE)
         stored = msgspec.json.decode(content, type=list[UnsentAlert])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ()
     recent = [a for a in stored if time.time() - a.at < MAX_AGE_S]
     return tuple(UnsentAlert(clean_line(a.title, 200), clean_line(a.reason, 300), a.at) for a in recent)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
-from typing import Generic, TypeVar
 
 from console.model.fault import Outcome
 
@@ -15,10 +14,9 @@ from .runner import Trial
 
 MAX_ATTEMPTS = 3
 INTERRUPTED = "interrupted"
-StepT = TypeVar("StepT")
 
 
-class Series(ABC, Generic[StepT]):
+class Series[StepT](ABC):
     """A subclass runs and records one attempt at a step, and `run_steps` decides what runs next.
 
     A step that lacks evidence is repeated. The series stops once `stop_reason` is set, which an incomplete revert, an

@@ -137,7 +137,7 @@ def _build_file_name(scope: str, credentials: Sequence[object]) -> str:
 def _read_record(file: BinaryIO) -> LoginRecord:
     try:
         return msgspec.json.decode(file.read(MAX_RECORD_BYTES) or b"{}", type=LoginRecord)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return LoginRecord(rejection=f"the result of the last SQL login is unreadable; {RETRY_ADVICE}")
 
 

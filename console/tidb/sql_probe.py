@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from random import Random
-from typing import TypeVar
 
 import aiomysql
 import msgspec
@@ -48,7 +47,6 @@ LOGIN_TIMEOUT_S = 1.5  # per server; a slower server counts as failed, and the p
 INSPECTION_TIMEOUT_S = 20.0
 MAX_PROBED_SERVERS = 16
 MAX_ERROR_LENGTH = 160
-T = TypeVar("T")
 
 
 async def find_server_address(lab: Lab, server: InstanceFacts) -> str:
@@ -77,7 +75,7 @@ class SqlProbe:
         """Check that the console can log in to a TiDB server of this cluster. Raises `PlatformError` with a fix."""
         await self.query(lambda session: verify_cluster(session, self._lab.pd))
 
-    async def query(self, read: Callable[[SqlSession], Awaitable[T]]) -> T:
+    async def query[T](self, read: Callable[[SqlSession], Awaitable[T]]) -> T:
         """Run read-only statements at the endpoint, retrying transient failures. Raises `PlatformError`."""
 
         async def attempt() -> T:

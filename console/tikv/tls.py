@@ -11,11 +11,8 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cache
-from typing import TypeVar
 
 from .address import get_host
-
-T = TypeVar("T")
 
 # Signs of a TLS port: Go's response to a plain HTTP request, and the first bytes of a TLS alert record.
 PLAIN_TO_TLS = b"Client sent an HTTP request to an HTTPS server"
@@ -67,7 +64,7 @@ class TlsAccess:
         """Return the name that last matched the certificate at a URL, or else the first one to try."""
         return self.server_name or self._names.get(url, (get_host(url),))[0]
 
-    async def connect_by_name(self, url: str, connect: Callable[[str], Awaitable[T]]) -> T:
+    async def connect_by_name[T](self, url: str, connect: Callable[[str], Awaitable[T]]) -> T:
         """Call `connect` with each candidate name for a URL until one matches the certificate, and return the result.
 
         The name that last matched is tried first. If none matches, the first error is raised.

@@ -266,6 +266,6 @@ def _as_rows(row: SummaryRow | None) -> tuple[SummaryRow, ...]:
 def _read_number(value: Any) -> float | None:
     try:
         number = float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return number if math.isfinite(number) and 0 <= number < 1e18 else None

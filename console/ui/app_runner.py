@@ -48,7 +48,7 @@ class TolerantStream:
         """Write the text, or drop it if the terminal is closed."""
         try:
             return self._file.write(text)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._report_loss()
             return len(text)
 
@@ -56,7 +56,7 @@ class TolerantStream:
         """Flush the stream, or report that the terminal is closed."""
         try:
             self._file.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._report_loss()
 
     def __getattr__(self, name: str) -> Any:

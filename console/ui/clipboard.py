@@ -47,7 +47,7 @@ def _copy_in_tmux(text: str) -> tuple[str, str]:
         result = subprocess.run(
             _TMUX_COMMAND, input=text.encode(), capture_output=True, timeout=TMUX_TIMEOUT_S, check=True
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return "", _TMUX_PROBLEM
     return (CLIPBOARD if b"clipboard" in result.stdout else "tmux's paste buffer"), ""
 

@@ -12,10 +12,8 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 LOG = logging.getLogger(__name__)
-T = TypeVar("T")
 
 LOOP_TIMEOUT_S = 1.0  # How long to wait for the event loop to respond.
 
@@ -62,7 +60,7 @@ class KillPath:
         finally:
             self._pull_lock.release()
 
-    def _call_on_loop(self, function: Callable[[], T]) -> T:
+    def _call_on_loop[T](self, function: Callable[[], T]) -> T:
         answer: Future[T] = Future()
 
         def set_answer() -> None:

@@ -10,10 +10,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any
 
 _CURRENT_ID: ContextVar[str] = ContextVar("correlation", default="")
 
@@ -34,7 +31,7 @@ def use_correlation_id(correlation_id: str = "") -> Iterator[str]:
         _CURRENT_ID.reset(token)
 
 
-def correlate_call(work: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def correlate_call[**P, T](work: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a coroutine function so that each call runs with a correlation ID."""
 
     @wraps(work)

@@ -162,6 +162,6 @@ def describe_operator() -> str:
     """Return `user@host pid N`, which identifies this process in the journal and the audit log."""
     try:
         name = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         name = str(os.getuid())
     return f"{name}@{socket.gethostname()} pid {os.getpid()}"

@@ -14,14 +14,12 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import Context
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from .revert_priority import is_reverting
 
 MAX_THREADS_PER_FUNCTION = 8
 SHUTDOWN_TIMEOUT_S = 10.0  # how long to wait at exit for calls whose callers were canceled
-P = ParamSpec("P")
-T = TypeVar("T")
 _QueueKey = tuple[str, bool]  # the function name, and whether the call is part of a revert
 _Call = tuple[Future[Any], Callable[[], Any]]
 
@@ -43,7 +41,7 @@ class _BulkheadExecutor(ThreadPoolExecutor):
         self._queues: defaultdict[_QueueKey, deque[_Call]] = defaultdict(deque)
         self._thread_counts: Counter[_QueueKey] = Counter()
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         key = (_get_function_name(function), is_reverting())
         future: Future[T] = Future()
         with self._changed:

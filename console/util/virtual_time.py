@@ -9,10 +9,8 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import Context
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 ReadyKeys = list[tuple[selectors.SelectorKey, int]]
 
 # asyncio runs a timer within its clock resolution of 1ns immediately, without advancing the clock.
@@ -54,7 +52,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _advance(self, seconds: float) -> None:
         self._time_s += seconds
 
-    def call_later(
+    def call_later[*Ts](
         self, delay: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None
     ) -> asyncio.TimerHandle:
         """Schedule a callback. Any positive delay advances the clock, so that a wait for a deadline always ends."""
@@ -62,7 +60,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             delay = max(delay, MIN_DELAY_S)
         return super().call_later(delay, callback, *args, context=context)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run the function on the loop instead of in a thread, so that virtual time does not advance meanwhile."""
         del executor
 
@@ -79,7 +77,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._time_s
 
 
-def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine like `asyncio.run`, but in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(work)

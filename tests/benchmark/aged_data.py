@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 SEED_COMMAND = ("app", "test", "--url", "sim:sql-no-timeout", "--only", "tidb-kill,tidb-pause")
 YEAR_S = 365 * 86400
@@ -25,7 +25,6 @@ UNPLANNED_PERIOD = 10  # Every tenth ticket has no link to an injection.
 FIRST_TICKET = 1000
 EMPTY_RECORDING = gzip.compress(b'{"flight_record":1}\n{"t":1,"src":"console","kind":"tick","data":{}}\n')
 Row = dict[str, Any]
-T = TypeVar("T")
 
 
 def grow_directory(home: Path, scale: float) -> None:
@@ -89,7 +88,7 @@ def _add_audit_rows(db: sqlite3.Connection, count: float, key: bytes) -> None:
         db.execute("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", [*values, previous])
 
 
-def _spread(originals: Sequence[T], count: float) -> Iterator[tuple[int, float, T]]:
+def _spread[T](originals: Sequence[T], count: float) -> Iterator[tuple[int, float, T]]:
     """Yield the number, the Unix time and the original of each copy. The times end an hour ago."""
     began = time.time() - YEAR_S
     for n, original in zip(range(int(count)), itertools.cycle(originals)):

@@ -346,5 +346,5 @@ def _fetch(url: str) -> object:
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=2) as answer:
             return json.load(answer)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -112,7 +112,7 @@ def replace_part(value: Any, path: Sequence[str | int], new: Any) -> Any:
     whole = copy.copy(value)
     try:
         whole[path[0]] = replace_part(value[path[0]], path[1:], new)
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return value
     return whole
 

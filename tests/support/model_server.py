@@ -124,7 +124,7 @@ class ScriptedEndpoint(ModelEndpoint):
             if body.get("stream") and record.scenario != "good":
                 return await self._stream_scenario(request, record)
             answer = await super()._answer_request(request, headers, body)
-        except (ConnectionError, asyncio.CancelledError):
+        except ConnectionError, asyncio.CancelledError:
             record.hung_up = True
             raise
         record.done = True

@@ -29,7 +29,7 @@ async def serve_handler(handler: Handler) -> AsyncIterator[str]:
                     await asyncio.sleep(30)
                 writer.write(answer or b"")
                 await writer.drain()
-        except (asyncio.IncompleteReadError, asyncio.CancelledError, ConnectionError):
+        except asyncio.IncompleteReadError, asyncio.CancelledError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -42,7 +42,7 @@ async def start_server() -> AsyncIterator[StartServer]:
         async def answer_tolerantly(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             try:
                 await answer(reader, writer)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 writer.close()
 
         servers.append(await asyncio.start_server(answer_tolerantly, "127.0.0.1", 0))

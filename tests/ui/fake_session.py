@@ -125,7 +125,7 @@ class FakeAdvisor:
 
     async def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
-    ) -> AsyncGenerator[Advice, None]:
+    ) -> AsyncGenerator[Advice]:
         self.session._record("ask", question, mode, ticket)
         whole = replace(screen_data.ADVICE, question=question, mode=mode, conversation=ticket)
         yield replace(whole, status=DiagnosisStatus.STREAMING, text=whole.text[:60])

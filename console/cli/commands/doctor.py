@@ -81,7 +81,7 @@ def _format_check(check: DoctorCheck) -> str:
 def _check_machine() -> list[DoctorCheck]:
     size = shutil.get_terminal_size()
     python = f"the console runs on Python {sys.version.split()[0]}"
-    lines = [DoctorCheck("python", sys.version_info >= (3, 11), python, "requires 3.11 or later")]
+    lines = [DoctorCheck("python", sys.version_info >= (3, 15), python, "requires 3.15 or later")]
     forced_variables = [v for v in ("COLUMNS", "LINES") if v in os.environ]
     if forced_variables:
         message = f"terminal size is overridden by {' and '.join(forced_variables)}"

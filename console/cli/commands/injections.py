@@ -9,7 +9,6 @@ import click
 
 from console.cli.common import (
     CommandError,
-    T,
     address_option,
     build_platform_address,
     emit_json,
@@ -216,7 +215,7 @@ def _choose_exit_code(report: RevertReport, check: LabCheck) -> int:
     return ExitCode.CHECK_FAILED if report.write_errors or report.damages else ExitCode.OK
 
 
-def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
+def _run_with_journal[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that uses the database, converting StorageError to CommandError."""
     try:
         return run_async(work)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.common import CommandError, F, build_not_found_failure, load_config_file
+from console.cli.common import CommandError, build_not_found_failure, load_config_file
 from console.cli.options.option_groups import Callback
 from console.cli.options.option_types import UserPath
 from console.extras import load_extra
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 UNFINISHED = "the command has not finished: it is still running or was killed"
 
 
-def result_options(command: F) -> F:
+def result_options[F: Callable[..., object]](command: F) -> F:
     """Add `--junit` and `--html`."""
     file = UserPath(dir_okay=False, path_type=Path)
     click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)

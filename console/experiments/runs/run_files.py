@@ -82,7 +82,7 @@ def _cut_record(record: Path, span: tuple[float, float]) -> list[str]:
                 line = raw_line.decode(errors="replace")
                 try:
                     t = json.loads(line).get("t")
-                except (ValueError, AttributeError):
+                except ValueError, AttributeError:
                     continue
                 is_header = not kept_lines
                 is_within_span = isinstance(t, (int, float)) and start <= t <= end

@@ -126,7 +126,7 @@ class Advisor:
 
     async def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
-    ) -> AsyncGenerator[Advice, None]:
+    ) -> AsyncGenerator[Advice]:
         """Yield progressively longer versions of the answer. Closing the generator cancels it.
 
         The last version is complete. Invalid input yields a single failed answer.
@@ -192,7 +192,7 @@ class Advisor:
         request: AdviceRequest,
         facts_by_section: FactsBySection,
         earlier_turns: Sequence[Turn],
-    ) -> AsyncGenerator[Advice, None]:
+    ) -> AsyncGenerator[Advice]:
         """Return the answer stream from a recording or a model, falling back to the rule-based answer."""
         if request.question.text == DOCUMENT_QUESTION:
             return _yield_only(replace(by_rules, note=""))
@@ -225,7 +225,7 @@ def _needs_cluster(section: AnswerSection) -> bool:
     return any(SECTION_TOPICS[name].reads_cluster for name in section.facts)
 
 
-async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
+async def _yield_only(answer: Advice) -> AsyncGenerator[Advice]:
     yield answer
 
 

@@ -246,7 +246,7 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     for path in paths.split(",")[:MAX_COMPOSE_FILES]:
         try:
             file = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             facts.append(Fact(f"Failed to read the Compose file {clean_line(path, 200)}; specify one.", "labels"))
         else:
             facts += check_file(replace(request, material=file))

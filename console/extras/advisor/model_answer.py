@@ -178,7 +178,7 @@ class ModelAuthor:
         request: AdviceRequest,
         facts_by_section: FactsBySection,
         earlier_turns: Sequence[Turn],
-    ) -> AsyncGenerator[Advice, None]:
+    ) -> AsyncGenerator[Advice]:
         """Stream the model's answer. If the model fails before producing text, yield the rule-based answer."""
         facts = number_facts(facts_by_section)
         model = self.settings.model

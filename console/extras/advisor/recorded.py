@@ -59,7 +59,7 @@ def _normalize_question(question: str) -> str:
     return " ".join(re.findall(r"\w+", question.lower()))
 
 
-async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice, None]:
+async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice]:
     """Stream the recorded answer at reading speed, or yield the rule-based answer if there is none."""
     try:
         recording = find_recording(path, by_rules.question, by_rules.mode)

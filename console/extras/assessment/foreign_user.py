@@ -26,7 +26,7 @@ def ask_socket(family: socket.AddressFamily, address: str | tuple[str, int], pat
             return ANSWERED if connection.recv(1) else CLOSED
     except PermissionError:
         return DENIED
-    except (ConnectionResetError, BrokenPipeError):
+    except ConnectionResetError, BrokenPipeError:
         return CLOSED
     except OSError as error:
         return type(error).__name__

@@ -60,7 +60,7 @@ async def serve_drill(home: Path, drill: DrillAttempt) -> None:
 def _answer_request(folder: Path, path: Path, drill: DrillAttempt) -> None:
     try:
         request = msgspec.json.decode(text_file.read_file(path, caps.EVENT_LINE), type=DrillRequest)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         path.unlink(missing_ok=True)
         return
     path.unlink(missing_ok=True)

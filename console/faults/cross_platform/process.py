@@ -6,9 +6,7 @@ import asyncio
 import shlex
 from abc import abstractmethod
 from collections.abc import Mapping
-from typing import Any, ClassVar, NotRequired
-
-from typing_extensions import TypedDict
+from typing import Any, ClassVar, NotRequired, TypedDict
 
 from console.faults.kind import (
     Check,

@@ -13,7 +13,7 @@ import json
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
+from typing import Any, ClassVar, NamedTuple, NotRequired
 
 from msgspec import Struct
 
@@ -21,7 +21,6 @@ from console.faults.kind import (
     Check,
     FaultKind,
     InjectionSpec,
-    LabT,
     MarkedUndo,
     NoEffectError,
     RevertUnderWayError,
@@ -71,9 +70,6 @@ class JoinPlan(_JoinKeys, closed=True):
     """The platform-independent part of the revert plan."""
 
 
-JoinUndoT = TypeVar("JoinUndoT", bound=JoinUndo)
-
-
 class ListedStore(NamedTuple):
     """An entry in PD's store list."""
 
@@ -107,7 +103,7 @@ class StoreIdentity(Struct, frozen=True):
         return -START_ROUNDING_S <= store.started_s - self.launched_s <= JOIN_TIMEOUT_S
 
 
-class ScaleOut(FaultKind[LabT, JoinUndoT]):
+class ScaleOut[LabT: Lab, JoinUndoT: JoinUndo](FaultKind[LabT, JoinUndoT]):
     """Base class for `scale-out`. Each platform implements starting, stopping and removing the store."""
 
     outlives_instance: ClassVar[bool] = True

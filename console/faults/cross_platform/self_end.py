@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import NotRequired
-
-from typing_extensions import TypedDict
+from typing import NotRequired, TypedDict
 
 from console.faults.kind import InstanceUndo, require_instance
 from console.faults.lab import Lab, read_loop_time
@@ -50,7 +48,7 @@ async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPla
     try:
         setting = (await read_raft_settings(lab, target)).get(TIMEOUT_SETTING) or "0s"
         after_s = parse_quantity(str(setting)[:40], "s")
-    except (PlatformError, ValueError):
+    except PlatformError, ValueError:
         after_s = DEFAULT_TIMEOUT_S
     if not after_s:
         return {}

@@ -69,7 +69,7 @@ async def has_timer_ended(lab: Lab, marker: Marker) -> bool:
                 return set(SCHEDULE_LIMITS).isdisjoint(await list_temporary_settings(lab))
             target = find_target(marker, await lab.list_instances())
             return target is not None and not await platform.has_traces(lab, marker.id, marker.kind, target)
-    except (PlatformError, TimeoutError):
+    except PlatformError, TimeoutError:
         return False
 
 

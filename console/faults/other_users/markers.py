@@ -146,7 +146,7 @@ def _encode(text: str) -> str:
 def _parse_marker(row: Mapping[str, Any]) -> Marker | None:
     try:
         marker = msgspec.json.decode(base64.b64decode(str(row.get("value")))[:MAX_MARKER_BYTES], type=Marker)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if row.get("key") != _encode(KEY_PREFIX + marker.id):
         return None

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 from console.faults.lab import Lab
 from console.model.platform import PlatformError
@@ -16,7 +16,6 @@ from console.tikv.cluster_identity import ClusterIdentity
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
 ELECTION_TIMEOUT_S = 10.0
 RETRY_DELAY_S = 0.5
-T = TypeVar("T")
 _TRANSIENT_STATUSES = (0, HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)  # 0: no response
 # PD also uses status 500 for these refusals, which a retry cannot change.
 _PERMANENT_ERRORS = ("ErrStoreNotFound", "ErrRegionNotFound", "ErrSchedulerExisted", "no valid pd to transfer")
@@ -79,6 +78,6 @@ async def require_stores(lab: Lab) -> list[dict[str, Any]]:
     return rows
 
 
-async def retry_transient(request: Callable[[], Awaitable[T]], timeout_s: float = ELECTION_TIMEOUT_S) -> T:
+async def retry_transient[T](request: Callable[[], Awaitable[T]], timeout_s: float = ELECTION_TIMEOUT_S) -> T:
     """Repeat an idempotent request until it succeeds. Raises its PlatformError if that is permanent or time is up."""
     return await Backoff(timeout_s=timeout_s, max_delay_s=RETRY_DELAY_S).retry(request)

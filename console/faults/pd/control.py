@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any, ClassVar
-
-from typing_extensions import TypedDict
+from typing import Any, ClassVar, TypedDict
 
 from console.faults.kind import (
     Check,
@@ -13,7 +11,7 @@ from console.faults.kind import (
     InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    UndoT,
+    Undo,
     build_undo,
     find_lost_effect,
 )
@@ -67,7 +65,7 @@ class StoreLimitUndo(StoreUndo):
     rate: float
 
 
-class _ControlPlaneFault(FaultKind[Lab, UndoT]):
+class _ControlPlaneFault[UndoT: Undo](FaultKind[Lab, UndoT]):
     """Base class for faults that require a reachable PD member."""
 
     outlives_instance: ClassVar[bool] = True

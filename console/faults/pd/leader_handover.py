@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from console.faults.kind import Check, InjectionSpec, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time

@@ -14,7 +14,7 @@ from console.faults.kind import (
     InjectionSpec,
     MarkedUndo,
     NoEffectError,
-    UndoT,
+    Undo,
     build_undo,
     find_lost_effect,
 )
@@ -46,7 +46,7 @@ class LabelUndo(StoreUndo):
     value: str
 
 
-class _PlacementFault(FaultKind[Lab, UndoT]):
+class _PlacementFault[UndoT: Undo](FaultKind[Lab, UndoT]):
     """Base class for faults that require a reachable PD with placement rules enabled (the default)."""
 
     outlives_instance: ClassVar[bool] = True

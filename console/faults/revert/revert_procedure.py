@@ -200,7 +200,7 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
             reason = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
     except TargetGoneError as gone:
         reason = str(gone)
-    except (PlatformError, TimeoutError):
+    except PlatformError, TimeoutError:
         return ""
     return reason
 

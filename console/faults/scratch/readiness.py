@@ -69,7 +69,7 @@ async def _sends_greeting(address: str) -> bool:
                 greeting = await reader.readexactly(_MYSQL_HEADER_BYTES + 1)
             finally:
                 writer.close()
-    except (OSError, asyncio.IncompleteReadError):
+    except OSError, asyncio.IncompleteReadError:
         return False
     return greeting[-1] == _MYSQL_PROTOCOL_VERSION
 

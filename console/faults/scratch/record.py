@@ -126,7 +126,7 @@ def read_record(name: str) -> ScratchRecord | None:
         return None
     try:
         return _load_record(name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -142,7 +142,7 @@ def check_records(only: str | None = None) -> None:
     """Raise PlatformError if any lab's record is unreadable. Pass `only` to check a single lab. Raises OSError."""
     try:
         names = os.listdir(get_state_dir() / SCRATCH_FOLDER)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     for name in sorted(filter(NAME_PATTERN.fullmatch, names)):
         if only is not None and name != only:

@@ -101,7 +101,7 @@ class AdvisorApi(Protocol):
 
     def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
-    ) -> AsyncGenerator[Advice, None]:
+    ) -> AsyncGenerator[Advice]:
         """Stream the answer as successive snapshots, ending with the complete one. Close the generator to cancel.
 
         Args:

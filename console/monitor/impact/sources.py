@@ -144,7 +144,7 @@ def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list
     breaks = [(last, each) for last, each in pairwise(rounds) if _is_interrupted(last, each)]
     starts = [rounds[0].t, *(each.t for _, each in breaks)]  # a first round shows availability only at its end
     ends = [*(last.t for last, _ in breaks), rounds[-1].t]
-    measured = map(Period, starts, ends)
+    measured = map(Period, starts, ends, strict=True)
     stalls = merge_periods(waits)
     samples = list[TrafficSample]()
     for span in merge_periods([*measured, *stalls]):

@@ -6,7 +6,6 @@ import math
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import TypeVar
 
 from console.model.application import PROBES_PER_S, ApplicationState, Period
 from console.model.clients.client_impact import Measurement
@@ -25,7 +24,6 @@ from .thresholds import GAP_SHARE, HOLD_S, MAX_INTERVALS, MAX_MISSING_SAMPLES, R
 
 _CONTEXT_S = REVISION_S / 2  # the settled time that the classifier still sees, and the step in which time is settled
 _FULL_AVAILABILITY = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
-_Timed = TypeVar("_Timed", TrafficSample, ReadRound)
 
 
 class TrafficTrack:
@@ -134,7 +132,7 @@ class TrafficTrack:
         self._context = context[max(0, min(start, len(context) - MAX_MISSING_SAMPLES)) :]
 
 
-def _count_until(series: Sequence[_Timed], t: float) -> int:
+def _count_until[Timed: (TrafficSample, ReadRound)](series: Sequence[Timed], t: float) -> int:
     return bisect_right(series, t, key=attrgetter("t"))
 
 

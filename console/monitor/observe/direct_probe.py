@@ -111,7 +111,7 @@ class DirectProbe:
                 continue
             try:
                 connection = await probe.open_idle(url, self._path, self._published_connection.handshake_s, self._tls)
-            except (OSError, TimeoutError):  # includes TLS handshake failures
+            except OSError, TimeoutError:  # includes TLS handshake failures
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
             if is_failure_reported and await self._report_if_recovered(url):

@@ -58,7 +58,7 @@ def _read_pressure(path: Path) -> float | None:
     """Parse `some avg10=12.34 ...` from the kernel's pressure stall information."""
     try:
         return float(path.read_text(encoding="utf-8").split("avg10=", 1)[1].split(" ", 1)[0])
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return None
 
 
@@ -66,7 +66,7 @@ def _read_cpu_ticks(path: Path) -> _CpuTicks | None:
     """Parse the total and steal CPU time from the first line of /proc/stat."""
     try:
         times = [int(word) for word in path.read_text(encoding="utf-8").split("\n", 1)[0].split()[1:9]]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return _CpuTicks(total=sum(times), stolen=times[7]) if len(times) == 8 else None
 

@@ -94,7 +94,7 @@ class PackedObservations(Sequence[Observation]):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Sequence) or len(self) != len(other):
             return False
-        return all(map(operator.eq, self, other))
+        return all(map(operator.eq, self, other, strict=True))
 
     __hash__ = None  # type: ignore[assignment] # the sequence can grow
 
@@ -137,7 +137,7 @@ class FlightRecord:
         """The start time in Unix seconds, or None if the header has no valid one."""
         try:
             return datetime.fromisoformat(str(self.header.get("started_at"))).timestamp()
-        except (ValueError, OverflowError, OSError):
+        except ValueError, OverflowError, OSError:
             return None
 
     @property

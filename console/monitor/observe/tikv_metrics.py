@@ -319,7 +319,7 @@ class StoreMetricsSource:
             async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._compute_deadline()):
                 with self._pace.expect_delay(self.name):
                     values = await self._tls.connect_by_name(url, partial(self._read_page, connections, url))
-        except (HttpError, TimeoutError):
+        except HttpError, TimeoutError:
             return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error

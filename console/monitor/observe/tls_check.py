@@ -54,7 +54,7 @@ async def is_tls_port(url: str) -> bool:
     except ssl.SSLError as error:
         # An error such as a missing client certificate still shows that the server uses TLS.
         return "WRONG_VERSION" not in str(error) and "UNEXPECTED_EOF" not in str(error)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     writer.transport.abort()
     return True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -25,7 +25,6 @@ MAX_EVENTS = 200
 MAX_NOTES = 20
 SHORT_ID_LENGTH = 12  # characters in the short form of a container ID
 _NS_PER_PERCENT = 1e7  # 1% of a second
-T = TypeVar("T")
 _STATE_AFTER_ACTION = {
     "start": "running",
     "unpause": "running",
@@ -145,7 +144,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
 def _read_number(value: Any) -> int | None:
     try:
         return int(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
 
 
@@ -308,7 +307,7 @@ def _calculate_rates(old_stats: InstanceStats | None, stats: InstanceStats) -> I
 def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
     """Discard all state about a server or source that was removed, or a server that lost its port."""
 
-    def drop(known_entries: Mapping[str, T]) -> dict[str, T]:
+    def drop[T](known_entries: Mapping[str, T]) -> dict[str, T]:
         return {name: value for name, value in known_entries.items() if name != obs.data}
 
     members = {}

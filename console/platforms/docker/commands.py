@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import click
 
-from console.cli.common import CommandError, Seconds, T, run_async
+from console.cli.common import CommandError, Seconds, run_async
 from console.cli.options.scratch import (
     LabArgs,
     build_progress_printer,
@@ -77,7 +77,7 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     return ExitCode.OK
 
 
-async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
+async def _request_engine[T](send_request: Callable[[Engine], Awaitable[T]]) -> T:
     """Run a request against the default engine, and raise a one-line CommandError if it fails.
 
     This is clearer than the error that Compose prints for an unavailable engine.

@@ -167,7 +167,7 @@ def _is_engine_listening(endpoint: EngineEndpoint) -> bool:
         probe.settimeout(FIND_TIMEOUT_S)
         try:
             probe.connect(endpoint.socket_path)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             return False
         except PermissionError:
             raise

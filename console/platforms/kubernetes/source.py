@@ -66,7 +66,7 @@ class PodSource:
                     while True:
                         async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
                             version = await self._watch(version)
-                except (OutdatedError, TimeoutError):
+                except OutdatedError, TimeoutError:
                     return  # the supervisor restarts this task
                 finally:
                     checking_task.cancel()

@@ -184,7 +184,7 @@ class ProcessLab(Lab, ProcessControl):
     def _read_consent(self) -> Mapping[str, Any]:
         try:
             return read_mapping(json.loads(read_file(self._consent_path, caps.OWN_FILE)))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
 
     async def connect(self) -> None:

@@ -137,7 +137,7 @@ async def _is_open(address: str) -> bool:
     try:
         async with asyncio.timeout(CONNECT_DEADLINE_S):
             _, writer = await asyncio.open_connection(*split_address(address))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     writer.close()
     return True

@@ -374,7 +374,7 @@ async def _is_routable(address: str) -> bool:
             _, writer = await asyncio.open_connection(*split_address(address))
     except ConnectionRefusedError:  # The host responded, so only the store is down.
         return True
-    except (OSError, ValueError, OverflowError):
+    except OSError, ValueError, OverflowError:
         return False
     writer.close()
     return True

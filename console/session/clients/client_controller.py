@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from console.model.consistency import CheckPreview
 from console.model.session.session_events import Noted, SessionEvent
@@ -18,10 +17,9 @@ from console.workloads.consistency.config import (
 )
 
 CLOSE_TIMEOUT_S = 10.0  # after this, the recorder continues its cleanup without the console
-State = TypeVar("State")
 
 
-class ClientController(Generic[State]):
+class ClientController[State]:
     """Owns a check or workload process, and the task that reads its reports."""
 
     def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:

@@ -156,7 +156,7 @@ class LabSupervisor:
             try:
                 await self._actor.refresh()
                 swept = await get_platform(lab).sweep_helpers(lab, {i.id for i in self._actor.live})
-            except (PlatformError, StorageError):
+            except PlatformError, StorageError:
                 continue  # already reported by a source or the supervisor loop
             self._report_sweep(session, swept)
 

@@ -91,5 +91,5 @@ def _may_expire(first_part: Path) -> bool:
     try:
         with (gzip.open if first_part.suffix == PACKED_SUFFIX else open)(first_part, "rb") as file:
             return f'"{EXPIRES_FIELD}":true'.encode() in file.readline(MAX_HEADER_BYTES)
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         return False

@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
-from typing import Generic, TypeVar
 
 from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CLIENTS, CheckState
@@ -18,14 +17,13 @@ from console.workloads.consistency.child import Work
 from console.workloads.consistency.config import CheckConfig, RunningClient
 from console.workloads.consistency.process import CheckProcess
 
-StateT = TypeVar("StateT", CheckState, BuiltinLoadState)
 # Every statement is simulated in the console's process, so a faster check would starve the workload on a busy host.
 MAX_CHECK_RATE = 2.0 * CLIENTS  # ops/s
 MIN_LOAD_THREADS = 8  # With fewer, scheduling delays on the host lower the rate.
 LOG = logging.getLogger(__name__)
 
 
-class InProcessClient(Generic[StateT]):
+class InProcessClient[StateT: (CheckState, BuiltinLoadState)]:
     """Implements `RunningClient` on an event loop. Like a subprocess, it can be created and killed in any thread."""
 
     def __init__(

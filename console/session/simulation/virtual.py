@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from console.model.clients.builtin_load import BuiltinLoadState
 from console.model.consistency import CheckState
@@ -22,7 +21,6 @@ from .world_lab import WorldLab
 
 SETTLE_S = 40.0  # Simulated time for the cluster to settle before the session starts.
 WORLD_STEP_S = 0.05
-ConfigT = TypeVar("ConfigT", bound=CheckConfig)
 
 
 class LoopClock(Clock):
@@ -59,7 +57,7 @@ def attach_world(session: Session, lab: WorldLab) -> None:
     db = session.actor.db
     resources = session.resources
 
-    def add_seed(config: ConfigT) -> ConfigT:
+    def add_seed[ConfigT: CheckConfig](config: ConfigT) -> ConfigT:
         # The name of a stored run is unique, so it cannot serve as the seed.
         return replace(config, seed=str(lab.world.kernel.chance("clients").random())) if lab.is_stored else config
 

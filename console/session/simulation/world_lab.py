@@ -10,7 +10,7 @@ import asyncio
 import json
 import uuid
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, build_undo, check_running
@@ -35,8 +35,6 @@ from console.sim.wire.http import WireRequest
 from console.storage.labs import EMBEDDED_PREFIX
 from console.tikv.pd_client import PdClient
 from console.util.http.http_client import HttpError
-
-T = TypeVar("T")
 
 
 class WorldLab(Lab):
@@ -67,7 +65,7 @@ class WorldLab(Lab):
         self.world.advance(self._began + self.clock.now())
         return self.world
 
-    async def run_in_world(self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
+    async def run_in_world[T](self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
         """Implement `WorldRunner`."""
         return await run_on_event_loop(start(self.world), self.advance_world, asyncio.sleep)
 

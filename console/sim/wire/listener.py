@@ -168,7 +168,7 @@ class PortListener:
                 return
             try:
                 conn, _peer = self._listening_socket.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError:  # out of file descriptors: the client gets no response, as with a real server
                 return

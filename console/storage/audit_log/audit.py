@@ -45,7 +45,7 @@ def read_login() -> dict[str, str]:
     """
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = str(os.getuid())
     login = {
         "user": user,
@@ -61,7 +61,7 @@ def _find_tty() -> str:
         try:
             if stream is not None:
                 return os.ttyname(stream.fileno())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue  # the stream is a pipe, a file or closed
     return ""
 

@@ -77,6 +77,6 @@ def can_draw(encoding: str | None) -> bool:
     """Return whether an encoding supports the box-drawing and block characters used by the UI."""
     try:
         "".join(_GLYPHS_BY_PLAIN.values()).encode(encoding or "ascii")
-    except (UnicodeEncodeError, LookupError):
+    except UnicodeEncodeError, LookupError:
         return False
     return True

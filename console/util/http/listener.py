@@ -11,8 +11,8 @@ ACCEPT_TURNS = 3
 async def close_listener(listener: asyncio.Server) -> None:
     """Stop listening, and let newly accepted connections reach their handler so that it can close them.
 
-    `Server.close` alone leaves such a connection open with a partly initialized transport. Since Python 3.13, that
-    transport's destructor raises a TypeError when it is garbage collected.
+    `Server.close` alone leaves such a connection open with a partly initialized transport. That transport's
+    destructor raises a TypeError when it is garbage collected.
     """
     try:
         for each in listener.sockets:

@@ -90,6 +90,6 @@ def parse_retry_after(text: str) -> float:
         seconds = (
             float(text) if text[:1].isdecimal() else (parsedate_to_datetime(text) - datetime.now(UTC)).total_seconds()
         )
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return 0.0
     return min(MAX_WAIT_S, max(0.0, seconds)) if seconds == seconds else 0.0

@@ -6,7 +6,7 @@ import tomllib
 from collections.abc import Collection
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, Literal, TypeVar, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
@@ -55,9 +55,6 @@ def _is_unknown_choice(value: Any, choices: Collection[str]) -> bool:
     return isinstance(value, str) and value not in choices
 
 
-T = TypeVar("T")
-
-
 def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
     """Decode TOML. Raises ExcessError if a limit is exceeded, and ValueError if the text is not valid TOML."""
     text = decode_text(content, cap)
@@ -71,7 +68,7 @@ def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
     return tables
 
 
-def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
+def convert_tables[T](tables: dict[str, Any], kind: type[T]) -> T:
     """Convert TOML tables to a msgspec struct. Raises ValueError naming the invalid field and the closest match."""
     import msgspec
 
@@ -85,6 +82,6 @@ def convert_tables(tables: dict[str, Any], kind: type[T]) -> T:
         raise ValueError(find_unknown_word(tables, kind) or message) from error
 
 
-def read_as(path: Path, cap: Cap, kind: type[T]) -> T:
+def read_as[T](path: Path, cap: Cap, kind: type[T]) -> T:
     """Read a TOML file into a msgspec struct. Raises OSError, and ValueError as in `convert_tables`."""
     return convert_tables(decode_toml(text_file.read_file(path, cap), cap), kind)

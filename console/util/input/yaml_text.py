@@ -63,7 +63,7 @@ def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> l
                 documents.append((loader.construct_document(node), node))
         finally:
             loader.dispose()
-    except (ExcessError, YamlError):
+    except ExcessError, YamlError:
         raise
     except yaml.MarkedYAMLError as error:
         raise YamlError(str(error.problem), error.problem_mark.line + 1 if error.problem_mark else 1) from error

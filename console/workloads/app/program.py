@@ -140,7 +140,7 @@ def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:
         raise ProgramError(f"cannot drop sudo privileges; {remedy}")
     try:
         account = pwd.getpwuid(int(caller))
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         raise ProgramError(f"the invoking sudo user has no account on this host; {remedy}") from None
     groups = ",".join(map(str, os.getgrouplist(account.pw_name, account.pw_gid)))
     own_variables = {name: value for name, value in environment.items() if not name.startswith("SUDO_")}

@@ -10,12 +10,12 @@ import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
 from console.faults.lab import Lab
-from console.faults.platform import load_platform
+from console.faults.platform import Platform, load_platform
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.tikv.tls import TlsError
@@ -24,14 +24,12 @@ from console.util.safe_output import clean_line
 from .config import CheckConfig
 
 MAX_ERROR_LENGTH = 400
-ConfigT = TypeVar("ConfigT", bound=CheckConfig)
-StateT_co = TypeVar("StateT_co", bound=msgspec.Struct, covariant=True)
 
 
-class Work(Protocol[StateT_co]):
+class Work[StateT: msgspec.Struct](Protocol):
     """A consistency check or a built-in workload."""
 
-    async def run(self, commands: asyncio.StreamReader) -> StateT_co:
+    async def run(self, commands: asyncio.StreamReader) -> StateT:
         """Run until the command stream closes, and return the final state."""
 
     def stop(self) -> None:
@@ -48,7 +46,7 @@ def write_state(state: msgspec.Struct) -> None:
         os.write(sys.stdout.fileno(), msgspec.json.encode(state) + b"\n")
 
 
-def run_child(
+def run_child[ConfigT: CheckConfig](
     config_type: type[ConfigT],
     build_work: Callable[[ConfigT, Lab, Database], Work[msgspec.Struct]],
     build_failure: Callable[[ConfigT, str], msgspec.Struct],
@@ -81,10 +79,7 @@ def run_child(
 
 
 def _open_lab(config: CheckConfig) -> Lab:
-    platform = load_platform(config.platform)
-    lab: Lab
+    platform: Platform[Lab] = load_platform(config.platform)
     if config.simulated_at:
-        lab = platform.open_simulated(config.lab, config.simulated_at, config.project)
-    else:
-        lab = platform.open_lab(config.lab, config.address, config.project, config.settings)
-    return lab
+        return platform.open_simulated(config.lab, config.simulated_at, config.project)
+    return platform.open_lab(config.lab, config.address, config.project, config.settings)

@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -33,7 +33,6 @@ MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
 IN_USE_S = 600.0  # a history modified this recently may belong to a running check
 CONCLUDE_LINE = b"conclude"  # Signals that the console will wait for the oracle results.
-StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckConfig(msgspec.Struct, frozen=True):
@@ -82,23 +81,23 @@ def create_run_name(lab: Lab, wall: float) -> str:
     return f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(wall))}-{lab.create_id()[:6]}"
 
 
-class RunningClient(Protocol[StateT_co]):
+class RunningClient[StateT](Protocol):
     """The interface of `ClientProcess`. Sessions in virtual time implement it without a subprocess."""
 
     def send_line(self, line: bytes) -> bool: ...
     def stop(self) -> None: ...
     def kill(self) -> None: ...
-    def follow_states(self) -> AsyncIterator[StateT_co]: ...
+    def follow_states(self) -> AsyncIterator[StateT]: ...
 
 
-class ClientProcess(Generic[StateT_co]):
+class ClientProcess[StateT]:
     """A check or workload subprocess. The constructor raises OSError.
 
     The process runs in its own session, so that it can still remove its keys after a terminal signal or a console
     crash.
     """
 
-    def __init__(self, module: str, config: CheckConfig, state_type: type[StateT_co]) -> None:
+    def __init__(self, module: str, config: CheckConfig, state_type: type[StateT]) -> None:
         self._state_type = state_type
         with open(open_log(Path(config.database)), "ab") as log:
             self._process = subprocess.Popen(
@@ -117,7 +116,7 @@ class ClientProcess(Generic[StateT_co]):
         assert self._process.stdin is not None
         try:
             return bool(self._process.stdin.write(line + b"\n"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
 
     def stop(self) -> None:
@@ -130,7 +129,7 @@ class ClientProcess(Generic[StateT_co]):
         self._process.kill()
         self._process.wait()
 
-    async def follow_states(self) -> AsyncIterator[StateT_co]:
+    async def follow_states(self) -> AsyncIterator[StateT]:
         """Yield the process's state reports until it exits."""
         lines = asyncio.StreamReader(MAX_LINE_BYTES)
         loop = asyncio.get_running_loop()

@@ -32,7 +32,7 @@ def build_advisor(view: View | None, settings: Settings | None = None, **more: b
     return Advisor(build_fact_sources(view, **more), settings or Settings(), Conversations(None, ""))
 
 
-async def wait_for_answer(growing: AsyncGenerator[Advice, None]) -> Advice:
+async def wait_for_answer(growing: AsyncGenerator[Advice]) -> Advice:
     return [answer async for answer in growing][-1]
 
 

@@ -19,7 +19,7 @@ class TwoStepAdvisor:
     def __init__(self) -> None:
         self.calls: list[tuple[str, str]] = []
 
-    async def ask(self, question: str, mode: str = "") -> AsyncGenerator[Advice, None]:
+    async def ask(self, question: str, mode: str = "") -> AsyncGenerator[Advice]:
         self.calls.append((question, mode))
         yield Advice(question, mode, text="It ")
         yield Advice(question, mode, status=DiagnosisStatus.DONE, text="It stands.", sources=("pd0",),

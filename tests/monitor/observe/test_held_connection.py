@@ -40,8 +40,7 @@ class KeepAliveServer:
 
     def drop_connections(self) -> None:
         for writer in self.paths_by_connection:
-            if not writer.is_closing():  # On Python 3.11.2, aborting a closed TLS transport raises AttributeError.
-                writer.transport.abort()
+            writer.transport.abort()
 
     def count_requests(self) -> list[int]:
         return [len(paths) for paths in self.paths_by_connection.values()]

@@ -115,8 +115,9 @@ def install_mocks(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_all_labs_are_reverted_and_disarmed(labs: TwoLabs) -> None:
     report = await revert_labs(injection=None)
-    assert [result.injection for result in report.results] == ["first", "second"]
-    assert report == RevertReport(report.results, disarmed=["first", "second"])  # All error lists are empty.
+    assert sorted(result.injection for result in report.results) == ["first", "second"]  # Labs revert concurrently.
+    assert sorted(report.disarmed) == ["first", "second"]
+    assert report == RevertReport(report.results, disarmed=report.disarmed)  # All error lists are empty.
 
     for lab in (FIRST_LAB, SECOND_LAB):
         arming = await read_arming(labs.db, lab)
@@ -200,7 +201,7 @@ async def test_unreadable_settings_do_not_prevent_the_revert(labs: TwoLabs, tmp_
     """The revert uses the default settings and reports the error once."""
     get_config_path().write_text("[observe]\npoll = 'x'\n")
     report = await revert_labs(injection=None)
-    assert labs.reverted == ["first", "second"]
+    assert sorted(labs.reverted) == ["first", "second"]
     assert all(s == Settings() for s in labs.settings)
     (reason,) = report.write_errors
     assert "failed to read settings" in reason
@@ -218,7 +219,7 @@ async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypa
     monkeypatch.setattr(offline_revert, "set_disarmed", failing_disarm)
     report = await revert_labs(injection=None)
 
-    assert labs.reverted == ["first", "second"]
+    assert sorted(labs.reverted) == ["first", "second"]
     assert report.write_errors == ["first: failed to disarm: read-only"]
     assert (await read_arming(labs.db, SECOND_LAB)).disarmed
 
@@ -234,7 +235,7 @@ async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, mon
     monkeypatch.setattr(audit, "append", failing_append)
     report = await revert_labs(injection=None)
 
-    assert labs.reverted == ["first", "second"]
+    assert sorted(labs.reverted) == ["first", "second"]
     assert report.write_errors == ["first: audit log: disk full"]
 
 
@@ -253,7 +254,7 @@ async def test_simulations_of_dead_consoles_are_closed_first(labs: TwoLabs) -> N
     await Journal(labs.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
     report = await revert_labs(injection=None)
 
-    assert labs.reverted == ["first", "second"]
+    assert sorted(labs.reverted) == ["first", "second"]
     assert not report.unreachable
     assert [i.id for i in await list_injections(everything=False)] == []
     assert {i.id for i in await list_injections(everything=True)} == {"first", "second", "sunk"}

@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 
 import click
 
-from console.cli.common import CommandError, T, query_database, run_async
+from console.cli.common import CommandError, query_database, run_async
 from console.experiments import library
 from console.experiments.chaoslib.chaoslib_runner import list_complaints
 from console.experiments.file_format import add_approval
@@ -110,7 +110,7 @@ def find_file(name: str, find: Callable[[str], Path | None], what: str, list_com
     return library_file or path
 
 
-def read_or_fail(load: Callable[[Path], T], path: Path) -> T:
+def read_or_fail[T](load: Callable[[Path], T], path: Path) -> T:
     """Load a file with `load`. Raises CommandError if it cannot be read."""
     try:
         return load(path)

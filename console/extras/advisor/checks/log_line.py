@@ -157,7 +157,7 @@ def _parse_json(prefix: str, text: str, depth: int) -> ParsedLogLine | None:
     """Parse a JSON log line, unwrapping any line that Docker or journald has embedded in it."""
     try:
         fields = msgspec.json.decode(text)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return None
     message = str(_find_field(fields, _MESSAGE_KEYS) or text)
     if level := _LEVEL_BY_WORD.get(str(_find_field(fields, _LEVEL_KEYS)).upper()):

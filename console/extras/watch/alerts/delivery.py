@@ -71,7 +71,7 @@ def _decode_response(text: str) -> str:
     """Decode a response body that was logged as a Python bytes literal."""
     try:
         raw = ast.literal_eval(text)
-    except (ValueError, SyntaxError, MemoryError, RecursionError):
+    except ValueError, SyntaxError, MemoryError, RecursionError:
         return text
     return raw.decode(errors="replace") if isinstance(raw, bytes) else text
 

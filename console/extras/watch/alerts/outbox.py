@@ -82,7 +82,7 @@ class Outbox:
                 stored = msgspec.json.decode(path.read_bytes(), type=_StoredAlert)
             except FileNotFoundError:
                 continue  # the alert was delivered and removed concurrently
-            except (OSError, msgspec.DecodeError):
+            except OSError, msgspec.DecodeError:
                 stored = None
             if stored is None or time.time() - stored.alert.at > MAX_AGE_S:
                 _remove_file(path)

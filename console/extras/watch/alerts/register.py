@@ -84,7 +84,7 @@ class AlertRegister:
     def _read_file(self) -> dict[str, LastAlert]:
         try:
             stored = msgspec.json.decode(self._path.read_bytes() if self._path else b"{}", type=dict[str, LastAlert])
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return {}
         return {k: t for k, t in stored.items() if time.time() - t.at < MAX_AGE_S}
 

@@ -165,7 +165,7 @@ def _parse_time(text: Any, now: float) -> float:
         return min(now, text)
     try:
         return min(now, datetime.fromisoformat(str(text)).timestamp()) if text else now
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return now
 
 

@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct, field
@@ -143,10 +143,7 @@ class _ChatEvent(_AnyEvent):
     usage: _ChatUsage | None = None
 
 
-_EventT = TypeVar("_EventT", bound=_AnyEvent)
-
-
-def _decode_event(data: str, event_type: type[_EventT]) -> _EventT:
+def _decode_event[EventT: _AnyEvent](data: str, event_type: type[EventT]) -> EventT:
     try:
         event = msgspec.json.decode(data, type=event_type)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
@@ -162,7 +159,7 @@ def read_error_text(body: bytes) -> str:
     """Return the error message from a response body, or an empty string if there is none."""
     try:
         error = msgspec.json.decode(body, type=_AnyEvent).error
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return ""
     if isinstance(error, _Error):
         return error.message
@@ -182,7 +179,7 @@ class Block(Struct):
         """The arguments of a tool call, or an empty dict if they are invalid."""
         try:
             tool_input = clean_structure(msgspec.json.decode("".join(self.parts) or "{}"))
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             return {}
         return tool_input if isinstance(tool_input, dict) else {}
 

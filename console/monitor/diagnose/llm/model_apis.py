@@ -72,7 +72,7 @@ class MessagesApi:
         """Apply an event to the message, and return the chunks to display."""
         return message.add_event(event)
 
-    async def read_events(self, payload: dict[str, Any]) -> AsyncGenerator[str, None]:
+    async def read_events(self, payload: dict[str, Any]) -> AsyncGenerator[str]:
         """Yield Messages API events as JSON, skipping pings."""
         import anthropic
 
@@ -141,7 +141,7 @@ class ChatCompletionsApi:
         """Apply an event to the message, and return the chunks to display."""
         return message.add_chat_event(event)
 
-    async def read_events(self, payload: dict[str, Any]) -> AsyncGenerator[str, None]:
+    async def read_events(self, payload: dict[str, Any]) -> AsyncGenerator[str]:
         """Yield Chat Completions events as JSON. This bypasses the SDK, so the Anthropic key is never sent."""
         url = f"{self._root_url}/v1/chat/completions"
         headers = {**http_body.PLAIN_ONLY, **(self._headers or {})}

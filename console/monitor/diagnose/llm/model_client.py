@@ -208,7 +208,7 @@ class ModelClient:
 
     async def stream_conversation(
         self, request: dict[str, Any], fence: str, look: Looker | None = None
-    ) -> AsyncGenerator[Chunk | Message, None]:
+    ) -> AsyncGenerator[Chunk | Message]:
         """Send a request, yield display chunks as they arrive, then yield the final message.
 
         Args:
@@ -285,7 +285,7 @@ class ModelClient:
                 for chunk in self._api.add_event(message, event):
                     yield chunk
 
-    def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
+    def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str]:
         """Send one request and return its events as JSON. This is the only network call, so tests replace it."""
         return self._api.read_events(wire_request)
 

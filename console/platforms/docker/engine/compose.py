@@ -10,13 +10,12 @@ import shutil
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from console.util.input import caps
 from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_size
 
-T = TypeVar("T")
 DEFAULT_PROJECT = "chaos-console"
 _ERROR_WORDS = re.compile(r"(?i)error|denied|failed|invalid|no such|cannot|limit")
 _WITHOUT_CAUSE = re.compile(r"\.\.\. error$|^Encountered errors while")
@@ -153,7 +152,7 @@ async def run_compose(
         raise ComposeError(f"{' '.join(program)} {_find_verb(arguments)} failed ({code}): {_describe_cause(tail)}")
 
 
-async def _wait_at_most(work: Awaitable[T], seconds: float) -> T:
+async def _wait_at_most[T](work: Awaitable[T], seconds: float) -> T:
     async with asyncio.timeout(seconds):
         return await work
 

@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-async def run_in_thread(name: str, work: Callable[[], T]) -> T:
+async def run_in_thread[T](name: str, work: Callable[[], T]) -> T:
     """Run `work` in a new daemon thread with the given name, and return its result or raise its exception."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()

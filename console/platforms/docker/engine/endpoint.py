@@ -199,7 +199,7 @@ def read_cli_config() -> Mapping[str, Any]:
     try:
         content = text_file.read_file(get_config_folder() / "config.json", caps.OWN_FILE)
         return read_mapping(json_text.decode_json(content, caps.OWN_FILE))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -7,7 +7,7 @@ import importlib
 import logging
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from console.util.http import http_body
 
@@ -20,7 +20,6 @@ from .transport import EngineTransport
 if TYPE_CHECKING:
     import docker
 
-T = TypeVar("T")
 LOG = logging.getLogger(__name__)
 
 
@@ -62,7 +61,7 @@ class SdkCaller:
                 self._clients[deadline_s] = self._connect(deadline_s)
             return self._clients[deadline_s]
 
-    async def call(
+    async def call[T](
         self, what: str, work: Callable[[docker.APIClient], T], *, deadline_s: float | None = None, urgent: bool = False
     ) -> T:
         """Run an SDK call and return its result. Importing the SDK does not count against the deadline."""
@@ -79,7 +78,7 @@ class SdkCaller:
         except TimeoutError as error:
             raise self._transport.build_timeout(what, deadline) from error
 
-    def _run_guarded(self, what: str, work: Callable[[docker.APIClient], T], deadline: float) -> T:
+    def _run_guarded[T](self, what: str, work: Callable[[docker.APIClient], T], deadline: float) -> T:
         import requests
 
         from .sdk import docker

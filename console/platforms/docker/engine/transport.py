@@ -131,7 +131,7 @@ class EngineTransport:
         if not task.cancelled():
             task.exception()  # prevents asyncio's "exception was never retrieved" log message
 
-    async def follow(self, path: str, query: Query) -> AsyncGenerator[bytes, None]:
+    async def follow(self, path: str, query: Query) -> AsyncGenerator[bytes]:
         """Yield the chunks of a streaming response. A broken connection ends the stream without an error."""
         async with asyncio.timeout(self.deadline_s):
             version = await self.get_api_version()

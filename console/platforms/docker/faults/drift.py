@@ -52,7 +52,7 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
             return {}
         text = text_file.read_text_file(path, caps.EXPERIMENT_FILE)
         document, _ = yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     services = document.get("services") if isinstance(document, dict) else None
     if not isinstance(services, dict):

@@ -11,7 +11,7 @@ from console.faults.kind import (
     InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    UndoT,
+    Undo,
     build_undo,
     check_running,
     find_lost_effect,
@@ -45,7 +45,7 @@ class MemoryUndo(LimitUndo):
     wanted: int  # bytes
 
 
-class _LimitFault(FaultKind[DockerLab, UndoT]):
+class _LimitFault[UndoT: Undo](FaultKind[DockerLab, UndoT]):
     """Base class for faults that change the limits of a running container."""
 
     async def check_availability(self, lab: DockerLab) -> Availability:

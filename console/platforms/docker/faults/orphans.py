@@ -14,7 +14,7 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from console.faults.other_users import helper_owner
 from console.faults.platform import Orphan, Sweep
@@ -32,7 +32,6 @@ LARGE_LAB_CONTAINERS = 16
 MAX_PARALLEL_SCANS_LARGE_LAB = 2  # lower, to avoid adding load to a large lab
 SCAN_ID = "scan"  # used where an injection ID is required, but the scan has none
 _CLOCK_TOLERANCE_S = 1  # a helper may appear to have been created this far in the future
-T = TypeVar("T")
 
 
 class _Exemptions(NamedTuple):
@@ -88,7 +87,7 @@ async def has_traces(lab: DockerLab, injection_id: str, target: InstanceFacts) -
     return any(resource.injection in (injection_id, "") for resource in await _list_tagged_resources(lab, target))
 
 
-async def _scan_containers(
+async def _scan_containers[T](
     lab: DockerLab, skipped_ids: Collection[str], scan: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
     """Run `scan` for every running container not in `skipped_ids`, and combine the results."""

@@ -22,7 +22,7 @@ async def read_output(lab: DockerLab, question: str) -> str:
         return ""
     try:
         return (await asyncio.to_thread(text_file.read_file, path, caps.COMMAND_OUTPUT)).decode()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

@@ -7,7 +7,7 @@ nettools/chx. The keys of the revert plans are stored in the journal, so they ca
 from __future__ import annotations
 
 import math
-from typing import Any, ClassVar, NotRequired, TypeVar
+from typing import Any, ClassVar, NotRequired
 
 from console.faults.kind import (
     Check,
@@ -36,8 +36,6 @@ from .limits import CpuQuota, MemoryLimit
 
 _CGROUP_HELPER = helper.HelperSpec(capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",), sees_control_groups=True)
 
-HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
-
 
 class StressUndo(HelperUndo):
     """The revert plan of CPU stress. Exactly one of `group` and `members` is set."""
@@ -60,7 +58,7 @@ class ThrottleUndo(HelperUndo):
     none: str  # the rate to restore; without a limit, "0" for cgroup v1 and "max" for v2
 
 
-class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
+class _HelperFault[HelperUndoT: HelperUndo](FaultKind[DockerLab, HelperUndoT]):
     """Base class for faults that end when their helper container exits."""
 
     ends_by_itself: ClassVar[bool] = True

@@ -10,7 +10,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -23,7 +23,6 @@ from console.util.safe_output import clean_line
 
 from .proxy import choose_proxy
 
-T = TypeVar("T")
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 PLUGIN_VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
 _NAMESPACE_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
@@ -175,7 +174,7 @@ class _MergedFiles:
                 entries[kind, name] = _RawEntry(entry.get(kind) or {}, file.parent)
         self.entries = entries | self.entries  # entries from earlier files win
 
-    def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
+    def read_entry[T](self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
         """Return an entry and its directory. An unknown name gives an empty entry. Raises ValueError."""
         entry = self.entries.get((kind, name), _RawEntry({}, Path()))
         try:

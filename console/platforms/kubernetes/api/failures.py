@@ -32,7 +32,7 @@ def read_status_message(raw: bytes) -> str | None:
     """Return the message of a Kubernetes Status object, or None for any other body."""
     try:
         body = read_mapping(json_text.decode_json(raw, caps.KUBE_OBJECT))
-    except (caps.ExcessError, ValueError):
+    except caps.ExcessError, ValueError:
         return None
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 

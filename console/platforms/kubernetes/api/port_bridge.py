@@ -275,7 +275,7 @@ async def _forward_through_tunnel(
         async with pool.lend_tunnel(f"{request.method} {request.raw_path}", timeout_s) as tunnel:
             try:
                 head = await tunnel.send_request(request.method, request.raw_path, headers, body)
-            except (ConnectionError, PlatformError):
+            except ConnectionError, PlatformError:
                 if not may_repeat:
                     raise
                 may_repeat = False

@@ -186,7 +186,7 @@ class TunnelPool:
         except TimeoutError as error:
             if not self._idle:  # no other tunnel shows that the pod is responsive
                 self._last_failure = error
-        except (OSError, PlatformError):
+        except OSError, PlatformError:
             pass  # the next request opens a new tunnel and gets the error
         finally:
             self._release(tunnel)

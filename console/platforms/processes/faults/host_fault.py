@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import abstractmethod
 from functools import partial
-from typing import ClassVar, NamedTuple, TypeVar, cast
+from typing import ClassVar, NamedTuple, cast
 
 from console.faults.cross_platform.process import SignalUndo
 from console.faults.kind import (
@@ -88,9 +88,6 @@ class _CommonPlan(HostUndo, closed=True):
     """The keys of `HostUndo`. The dict is closed so that mypy can check `**` unpacking."""
 
 
-HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
-
-
 async def check_need(shell: Shell, need: str) -> Availability:
     """Check one of `HOST_NEEDS` on a host. Raises PlatformError if the host is unreachable.
 
@@ -127,7 +124,7 @@ async def check_needs(lab: ProcessLab, needs: tuple[str, ...]) -> Availability:
 _TIMED_REVERT = "(set -e; {script}\n)\n[ $? = 0 ] || {{ {script}\nexit 1; }}"
 
 
-class HostFault(FaultKind[ProcessLab, HostUndoT]):
+class HostFault[HostUndoT: HostUndo](FaultKind[ProcessLab, HostUndoT]):
     """A fault that is applied, inspected and reverted by root scripts on each affected host."""
 
     ends_by_itself: ClassVar[bool] = True

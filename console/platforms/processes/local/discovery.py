@@ -457,7 +457,7 @@ def _read_config(user: User, path: str) -> dict[str, str]:
     try:
         text = decode_text(read_as(user, path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
         return flatten(tomllib.loads(text), "")
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
 
 

@@ -165,7 +165,7 @@ class ExitStatus:
         try:
             fields = _read_stat_after_name(self._stat_fd, caps.MAX_TEXT_LENGTH).split()
             status = int(fields[_EXIT_STATUS_FIELD])
-        except (OSError, IndexError, ValueError):
+        except OSError, IndexError, ValueError:
             return None
         is_readable = status != 0 or self._is_same_user  # the field reads 0 without ptrace permission
         has_exited = fields[0] in _EXITED_STATES

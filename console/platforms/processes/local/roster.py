@@ -24,7 +24,7 @@ def read_roster(cluster_id: str) -> list[LocalServer]:
     """Return the servers last seen in a cluster. An unreadable roster is treated as empty, and is rebuilt later."""
     try:
         return msgspec.json.decode(read_file(_get_path(cluster_id), caps.OWN_FILE), type=list[LocalServer])
-    except (OSError, msgspec.MsgspecError, caps.ExcessError):
+    except OSError, msgspec.MsgspecError, caps.ExcessError:
         return []
 
 

@@ -297,7 +297,7 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
     path = get_cluster_folder() / f"{hashlib.sha256(os.fsencode(folder)).hexdigest()[:16]}.names"
     try:
         stored = msgspec.json.decode(read_file(path, caps.OWN_FILE), type=dict[str, str])
-    except (OSError, msgspec.MsgspecError, caps.ExcessError):
+    except OSError, msgspec.MsgspecError, caps.ExcessError:
         stored = {}
     members = [instance for instance in instances if instance.role is Role.PD]
     # Earlier entries take precedence, so a saved name cannot displace a PD member's own name.

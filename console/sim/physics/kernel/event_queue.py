@@ -5,11 +5,9 @@ from __future__ import annotations
 import heapq
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import count
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct
-
-T = TypeVar("T")
 
 
 class Meter:
@@ -124,11 +122,11 @@ class TimelineWait(Struct):
 
     seconds: float
 
-    def __await__(self) -> Generator[TimelineWait, None, None]:
+    def __await__(self) -> Generator[TimelineWait]:
         yield self
 
 
-async def run_on_event_loop(
+async def run_on_event_loop[T](
     work: Coroutine[Any, Any, T], advance_world: Callable[[], object], sleep: Callable[[float], Awaitable[None]]
 ) -> T:
     """Run a coroutine that awaits `TimelineWait` from an asyncio task, and return its result."""

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from functools import lru_cache
 from string import ascii_lowercase
-from typing import Any, Literal, TypeVar, TypeVarTuple
+from typing import Any, Literal
 
 from msgspec import Struct
 
@@ -17,8 +17,6 @@ from console.model.servers.election_settings import PdSettings, RaftSettings
 from .event_queue import Action, SimTimeline
 from .noise import CpuShortage, RandomStreams
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 MIB = 1 << 20
 REGIONS_A_STORE = 4
 MAX_HOSTS_PER_ZONE = 3
@@ -127,7 +125,7 @@ class SimKernel(SimTimeline):
         self._is_settled = True  # false during a change and its refreshers
         self._caches: list[dict[Any, Any]] = []
 
-    def cache_between_changes(self, compute: Callable[[*Ts], T]) -> Callable[[*Ts], T]:
+    def cache_between_changes[T, *Ts](self, compute: Callable[[*Ts], T]) -> Callable[[*Ts], T]:
         """Return a function that reuses the results of `compute` until the next change.
 
         `compute` must not depend on the time or draw random numbers. Nothing is cached while a change is in progress.

@@ -258,7 +258,7 @@ class PdStores:
             return DOWN_PEER_S
         try:
             return parse_go_duration(str(node.config["raftstore.max-peer-down-duration"]))
-        except (KeyError, ConfigError):
+        except KeyError, ConfigError:
             return DOWN_PEER_S
 
     def find_regions(self, kind: str) -> list[Region] | None:

@@ -111,7 +111,7 @@ def _run_sleep(_machine: Machine, _container: SimContainer, argv: Sequence[str])
         return Result(duration_s=None)
     try:
         return Result(duration_s=float(argv[1].rstrip("s")))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return Result(code=1, err="sleep: invalid number\n")
 
 
@@ -195,7 +195,7 @@ def _run_fallocate(machine: Machine, container: SimContainer, argv: Sequence[str
     try:
         size = _parse_size(argv[argv.index("-l") + 1])
         path = argv[-1]
-    except (ValueError, IndexError, KeyError):
+    except ValueError, IndexError, KeyError:
         return Result(code=1, err="fallocate: invalid length value specified\n")
     node = machine.find_store(container)
     if node is not None and size > node.disk.available:

@@ -109,7 +109,7 @@ class ModelEndpoint:
         try:
             wire_request = await read_request(request)
             body = json.loads(wire_request.body or b"{}")
-        except (BodyTooLongError, ValueError):
+        except BodyTooLongError, ValueError:
             return self._build_error(400, "invalid_request_error", "The request body is not valid JSON")
         if wire_request.path == "/v1/messages/count_tokens" and wire_request.method == "POST":
             return web.json_response({"input_tokens": max(1, len(wire_request.body) // 4)})

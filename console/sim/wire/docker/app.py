@@ -102,6 +102,6 @@ class DockerApi:
                     return await handler(DockerCall(request, question, match.groups()))
                 except EngineRefusalError as error:
                     return answer_refusal(error)
-                except (ConnectionError, TimeoutError):  # the client disconnected or stopped reading
+                except ConnectionError, TimeoutError:  # the client disconnected or stopped reading
                     return hang_up(request)
         return web.Response(status=404, body=b'{"message":"page not found"}\n', content_type="application/json")

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-from typing import Any, TypeVar
+from typing import Any
 
 from console.sim.physics.engine.engine import EngineRefusalError
 from console.sim.wire.http import name_json_type
 
-T = TypeVar("T")
 LIMIT_FIELDS = {
     "Memory": "memory",
     "MemorySwap": "memory_swap",
@@ -48,7 +47,7 @@ def _build_type_error(value: Any, struct: str, field: str, kind: str) -> EngineR
     )
 
 
-def _read_field(body: dict[str, Any], field: str, struct: str, zero: T, go_type: str) -> T:
+def _read_field[T](body: dict[str, Any], field: str, struct: str, zero: T, go_type: str) -> T:
     """Read a field that must have the type of `zero`, which is also its default."""
     value: T | None = body.get(field)
     if value is None:

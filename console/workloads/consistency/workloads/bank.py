@@ -65,7 +65,7 @@ class BankWorkload(Workload):
         for read in reads:
             try:
                 balances = dict(read.value)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 return Violation(read, objection="a bank must map accounts to balances")
             if violation := _find_invalid_balance(read, balances, may_overdraw=options.may_overdraw):
                 return violation
