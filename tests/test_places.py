@@ -59,6 +59,7 @@ UNWEIGHED_CLUES = {
     *list_symptoms(Trait.SQL),  # read by `monitor/diagnose/sql`
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
+    Symptom.CLIENT_BUSY,  # every fault that slows a store may cause it
     Symptom.CLIENT_SLOW,  # every fault may slow the clients
     Symptom.CLIENT_PD_ERROR,  # every fault of a PD member may cause it
 }
@@ -246,7 +247,7 @@ def test_every_client_error_kind_has_pattern_and_template(complaint: ClientError
 @pytest.mark.parametrize("clue", [*Clue, *Symptom])
 def test_every_clue_is_weighted_or_exempt(clue: Clue | Symptom) -> None:
     """A FACT symptom needs no weight, because the platform or PD reports its cause directly."""
-    is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
+    is_weighed = any(clue in (*s.scored_clues, *s.proven_by, *s.when) for s in load_signatures().values())
     is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].strength is EvidenceStrength.FACT
     assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
         f"{clue}: weigh it in console/monitor/diagnose/signatures, or say in UNWEIGHED_CLUES of this file what it is "

@@ -613,7 +613,7 @@ class Cluster(Struct, frozen=True):
     def is_path_measured(self, name: str) -> bool:
         """Return whether a server's round-trip time is known to cover the network, and not just the hop to a proxy."""
         probe = self.get_path_probe(name)
-        return probe.path_ms is not None and probe is not self.get_port_probe(name)
+        return probe.path_ms is not None and (self.traits.has_own_ports or probe is not self.get_port_probe(name))
 
     @property
     def is_tool_down(self) -> bool:

@@ -29,7 +29,7 @@ dev.add_command(load_extra("dev advice command"))
 def signatures(faults: tuple[str, ...], as_json: bool) -> int:
     """Compare clue weights for the given faults (default: all inferred faults).
 
-    A weight in brackets applies when the clue is absent.
+    `no` marks a contradiction, `*` direct evidence, and a time in brackets when an absent clue starts to count.
     """
     inferred = {name: signature for name, signature in load_signatures().items() if signature.weights}
     for name in faults:
@@ -42,7 +42,7 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
     clues: set[str] = set()
     for signature in chosen.values():
-        clues.update(signature.weights, signature.missing)
+        clues.update(signature.scored_clues, signature.proven_by)
     priors = [f"{signature.prior:g}" for signature in chosen.values()]
     rows = [["(prior)", *priors]]
     for clue in sorted(clues):
@@ -53,14 +53,18 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
 
 def _to_data(signature: Signature) -> dict[str, object]:
-    return {"prior": signature.prior, "weights": signature.weights, "missing": signature.missing}
+    fields = ("prior", "weights", "expected_within_s", "proven_by", "contradicted_by", "healthy", "min_duration_s")
+    return {name: getattr(signature, name) for name in fields}
 
 
 def _format_weights(signature: Signature, clue: str) -> str:
-    """Format a clue's weight when it is present, followed in brackets by its weight when it is absent."""
     text = f"{signature.weights[clue]:g}" if clue in signature.weights else "."
-    if clue in signature.missing:
-        text += f" [{signature.missing[clue][0]:g}]"
+    if clue in signature.contradicted_by:
+        text = "no"
+    if clue in signature.proven_by:
+        text += "*"
+    if clue in signature.expected_within_s:
+        text += f" [{signature.expected_within_s[clue]:g}s]"
     return text
 
 

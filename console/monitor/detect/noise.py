@@ -195,9 +195,7 @@ class Noise:
     def _is_distorted_by_host(self, signal: Signal, name: str) -> bool:
         if signal in _NETWORK_SIGNALS:
             # Without statistics for the whole path, delays are the only network signal, so they must still be used.
-            cluster = self._cluster
-            is_own_port = cluster.traits.has_own_ports and cluster.get_port_probe(name).path_ms is not None
-            return is_own_port or cluster.is_path_measured(name)
+            return self._cluster.is_path_measured(name)
         return signal in _SLOWED_BY_HOST
 
     @cached_property

@@ -10,7 +10,7 @@ from statistics import fmean, median, pstdev
 from console.model.cluster import Cluster, Store, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
-from console.model.health.component_health import MAX_EVENT_DELAY_S, evaluate_component, is_waiting_for_scrape
+from console.model.health.component_health import evaluate_component, is_waiting_for_scrape
 from console.model.incidents.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom, Trait, list_symptoms
@@ -38,7 +38,6 @@ _MEASURED_DELAYS = (Symptom.SLOW, Symptom.READS_SLOW, Symptom.DISK_WAITS, Sympto
 _NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # unreliable on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
 _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
-_CONSEQUENCES = (Symptom.UNSERVED, Symptom.LEADERS_LEFT, Symptom.PEERS_PENDING, Symptom.SLOW_SCORE)  # of many causes
 
 
 @dataclass
@@ -57,12 +56,15 @@ class Evidence:
     impossible: set[str] = field(default_factory=set)  # clues that cannot appear despite an available signal
     platform: str = DOCKER  # display name of the platform source
     impact_mismatch: str = ""  # why the clues cannot account for the client impact; empty if they can
-    is_unverified: bool = False  # the observation that tells this outage from similar ones is still due
-    lacks_direct_result: bool = False  # the direct probe has not told this silence from a partition
 
     def add_clue(self, clue: str, line: str = "") -> None:
         """Add a clue. If it is already present, keep the existing line."""
         self.clues.setdefault(clue, line)
+
+    @property
+    def firm_clues(self) -> set[str]:
+        """The clues that cannot be noise."""
+        return self.clues.keys() - self.weak
 
     def is_missing(self, clue: str) -> bool:
         """Return whether a clue is absent even though the console has the data in which it would appear."""
@@ -167,8 +169,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _weaken_few_resends(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
-    evidence.lacks_direct_result = _lacks_direct_result(evidence, cluster)
-    evidence.is_unverified = _is_unverified(evidence, incident, cluster)
+    _add_port_evidence(evidence, incident, cluster)
     evidence.impact_mismatch = _find_impact_mismatch(incident, cluster, component)
 
     # Some clues make others meaningless, so those count neither as present nor as missing.
@@ -180,59 +181,21 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     return evidence
 
 
-def _is_unverified(evidence: Evidence, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether the observation that tells this outage from similar ones is still due."""
+def _add_port_evidence(evidence: Evidence, incident: Incident, cluster: Cluster) -> None:
+    """Add the clues that tie a failed port to the server, rather than to a proxy, the console's link or a startup."""
     name = evidence.component
-    if name in cluster.instances and cluster.instances[name].state == "exited":
-        return True  # The exit becomes a finding once PD has listed the store.
-    findings = list_findings(incident, name)
-    if {each.symptom for each in findings} == {Symptom.PEERS_PENDING}:
-        return True  # The lagging replicas may be on another store that is catching up.
-    own_findings = [each for each in findings if each.component == name]
-    is_scraped = name in cluster.stores and cluster.stores[name].metrics is not None
-    is_named = any(each.component == name for each in incident.findings)  # perhaps only by an earlier cause
-    if is_scraped and is_named and all(each.symptom in _CONSEQUENCES for each in own_findings):
-        return True  # The store's own metrics have yet to show a cause.
-    if _may_follow_pd_failover(own_findings, incident, cluster) or _may_be_starting(evidence, findings, cluster):
-        return True
-    onsets = [each.onset for each in findings if each.symptom in _OUTAGE_SYMPTOMS and each.active]
-    if not onsets or cluster.sparse or cluster.traits.is_proxied:
-        return False
-    if Clue.ALIVE_BUT_REFUSED in evidence.clues:  # It may be an exit that the platform has yet to list.
-        is_in_doubt = evaluate_component(cluster, name, evidence.role).doubt is not None
-        return is_in_doubt or cluster.listed_at < min(onsets) + MAX_EVENT_DELAY_S
-    return evidence.lacks_direct_result and cluster.get_probe(name, "direct").last_ok is not None
-
-
-def _may_follow_pd_failover(findings: list[Finding], incident: Incident, cluster: Cluster) -> bool:
-    """Return whether a store has only been slow to find PD's new leader, which may predate the session."""
-    elections = (each.cleared or cluster.t for each in incident.findings if each.symptom is Symptom.LEADER_LOST)
-    due_at = max([*elections, cluster.leader_changed or 0.0, cluster.pd_resumed or 0.0]) + OLD_HEARTBEATS_S
-    return bool(findings) and all(
-        (each.symptom is Symptom.PD_LOST or SYMPTOMS[each.symptom].signal is Signal.HEARTBEATS)
-        and (each.cleared or cluster.t) < due_at
-        for each in findings
-    )
-
-
-def _lacks_direct_result(evidence: Evidence, cluster: Cluster) -> bool:
-    """Return whether a silent server is behind a proxy, and no direct probe has told a pause from a partition."""
-    name = evidence.component
-    if Symptom.SILENT not in evidence.clues or cluster.sparse or cluster.get_probe(name, "direct").lost:
-        return False
-    if Symptom.HANGS in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues:
-        return False
     # A server that failed before the session has never responded directly, so the others count too.
-    return any(cluster.get_probe(other, "direct").last_ok is not None for other in cluster.probes)
-
-
-def _may_be_starting(evidence: Evidence, findings: list[Finding], cluster: Cluster) -> bool:
-    """Return whether a running server's port has been closed ever since it started, or since it was first listed."""
-    if Clue.ALIVE_BUT_REFUSED not in evidence.clues or Symptom.OUT_OF_REACH in evidence.clues:
-        return False
-    instance = cluster.instances[evidence.component]
-    closed_at = min(each.onset for each in findings if each.symptom in STARTING_SYMPTOMS)
-    return closed_at <= max(instance.since, instance.started_at or 0.0) + MOMENT_S
+    can_probe_directly = not cluster.sparse and any(
+        cluster.get_probe(each, "direct").last_ok is not None for each in cluster.probes
+    )
+    has_failed_directly = Symptom.HANGS in evidence.clues or cluster.get_probe(name, "direct").lost
+    if Symptom.SILENT in evidence.clues and (has_failed_directly or not can_probe_directly):
+        evidence.add_clue(Clue.SILENT_ITSELF)
+    if Clue.ALIVE_BUT_REFUSED in evidence.clues and evaluate_component(cluster, name, evidence.role).doubt is None:
+        instance = cluster.instances[name]
+        closed_at = min(each.onset for each in list_findings(incident, name) if each.symptom in STARTING_SYMPTOMS)
+        if closed_at > max(instance.since, instance.started_at or 0.0) + MOMENT_S:
+            evidence.add_clue(Clue.LOST_WHILE_RUNNING)
 
 
 def may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:

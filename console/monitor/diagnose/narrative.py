@@ -105,8 +105,7 @@ def diagnose(
     """
     best, *lower_ranked = hypotheses
     is_guess = best.confidence < MIN_CAUSE_CONFIDENCE
-    # A quorum loss is observed. Its confidence is that of the underlying fault.
-    if is_guess and best.fault != FaultType.QUORUM_LOSS:
+    if is_guess:
         best = Hypothesis(FaultType.UNKNOWN, incident.component, best.confidence)
     affected_names = sorted(incident.components, key=natural_sort_key) or [best.component]
     # The text covers every affected component, but may quote the evidence of only one.
@@ -366,7 +365,7 @@ def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> 
         return True
     if finding.symptom in signature.weights:
         return signature.weights[finding.symptom] > 0
-    return finding.is_strong
+    return finding.is_strong and finding.symptom not in signature.contradicted_by
 
 
 def _list_strongest_per_signal(findings: Sequence[Finding], signature: Signature) -> list[Finding]:

@@ -251,15 +251,19 @@ class DiagnosisPipeline:
         if before.sql is not None:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
         is_over = previous_result.incident.cause_ended is not None and incident.cause_ended is not None
+        if incident.cause_ended is not None and before.fault == FaultType.QUORUM_LOSS:
+            return before.hypotheses
         if is_over and _list_evidence(incident) == _list_evidence(previous_result.incident):
             return before.hypotheses
 
         hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
         best = hypotheses[0]
         was_unverified = before.fault == FaultType.PARTITION and before.confidence <= MAX_UNVERIFIED_CONFIDENCE
-        if was_unverified and incident.cause_ended is not None and best.fault in (before.fault, FaultType.QUORUM_LOSS):
+        if was_unverified and incident.cause_ended is not None and best.fault == before.fault:
             return before.hypotheses  # Its recovery does not show that anyone else had lost it.
         has_other_cause = (best.fault, best.component) != (before.fault, before.component)
+        if not has_other_cause and best.confidence == MAX_UNVERIFIED_CONFIDENCE < before.confidence:
+            return before.hypotheses  # A later missed probe does not undo what has been established.
         is_weaker = has_other_cause or best.confidence < SURE_CONFIDENCE
         if before.confidence >= SURE_CONFIDENCE and is_weaker:
             return before.hypotheses

@@ -12,9 +12,7 @@ import math
 from msgspec import Struct
 
 from console.model.cluster import Cluster
-from console.model.component import VOTING_ROLES, Role, natural_sort_key
-from console.model.health.component_health import evaluate_component
-from console.model.health.membership import list_components
+from console.model.component import Role, natural_sort_key
 from console.model.incidents.diagnosis import Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
@@ -23,6 +21,7 @@ from console.monitor.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.tikv.names import find_role
 from console.util.structs import replace
 
+from .confidence import is_established
 from .evidence import (
     UNKNOWN_COMPONENT,
     Evidence,
@@ -46,6 +45,8 @@ _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
 UNKNOWN_LEAD = 0.1  # over a guess, which stays likely enough to be listed as a possibility
 SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
+CONTRADICTION_WEIGHT = -6.0
+MISSING_WEIGHT = -3.5  # of an expected clue
 MAX_HYPOTHESES = 4
 MAX_LINES = 6  # of evidence, per hypothesis
 MAX_JOINT_COMPONENTS = 6  # components of a joint failure that are diagnosed individually
@@ -55,7 +56,7 @@ HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
-_OUTAGE_FAULTS = (
+OUTAGE_FAULTS = (
     FaultType.KILL,
     FaultType.CRASH,
     FaultType.STOP,
@@ -135,7 +136,7 @@ def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False
 
 
 def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) -> tuple[Hypothesis, ...]:
-    """Explain components that failed together as one fault, or as a loss of quorum."""
+    """Explain components that failed together as one fault."""
     names = sorted(incident.components, key=natural_sort_key)
     # Stores have the most evidence, so they decide the fault type of a zone or host.
     stores_first = sorted(names, key=lambda name: find_role(cluster, name) is not Role.STORE)
@@ -148,47 +149,18 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
 
     confidence = min(each.confidence for each in deciding)
     evidence = tuple(each.supporting[0] for each in individual if each.supporting)
-    joint = None
-    if all(each.fault in _OUTAGE_FAULTS for each in deciding):
-        down_names = [name for name in names if _is_known_down(name, incident, cluster)]
-        joint = _find_quorum_loss(down_names, cluster, confidence, evidence)
-    elif len({each.fault for each in deciding}) > 1:  # No single fault explains them all.
+    if len({each.fault for each in deciding}) > 1:  # No single fault explains them all.
         confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
-    if joint is None:
-        joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
+    joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
     return (joint, *individual)[:MAX_HYPOTHESES]
-
-
-def _is_known_down(name: str, incident: Incident, cluster: Cluster) -> bool:
-    """Return False for a server that may be unreachable only from the console."""
-    if any(finding.is_fact for finding in list_findings(incident, name)):
-        return True
-    return incident.is_confirmed and evaluate_component(cluster, name, find_role(cluster, name)).doubt is None
-
-
-def _find_quorum_loss(
-    failed_names: list[str], cluster: Cluster, confidence: float, evidence: tuple[str, ...]
-) -> Hypothesis | None:
-    """Return a quorum loss hypothesis if the failed components are a majority of a voting role."""
-    for role in VOTING_ROLES:
-        failed_count = sum(find_role(cluster, name) is role for name in failed_names)
-        count = len(list_components(cluster, role))
-        if count > 1 and 2 * failed_count > count:  # A sole server keeps its own diagnosis.
-            return build_quorum_loss(role, failed_count, count, confidence, evidence)
-    return None
-
-
-def build_quorum_loss(role: Role, lost: int, voters: int, confidence: float, evidence: tuple[str, ...]) -> Hypothesis:
-    test = load_signatures()[FaultType.QUORUM_LOSS].confirm
-    supporting = (f"{lost} of {voters} are down", *evidence)
-    return Hypothesis(FaultType.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
 
 
 def _explain_components(
     names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
 ) -> tuple[Hypothesis, ...]:
     # When several components fail together, the platform may report the cause for only some of them.
-    if any(finding.is_fact for finding in list_findings(incident, names[0])):
+    is_fact = any(finding.is_fact for finding in list_findings(incident, names[0]))
+    if is_fact:
         ranked = [_explain_by_facts(incident, read_findings(incident, cluster, names[0]))]
         if ranked[0].signature.fault is FaultType.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
             ranked.append(replace(ranked[0], signature=load_signatures()[FaultType.CRASH], score=SILENT_CRASH_SCORE))
@@ -208,20 +180,11 @@ def _explain_components(
             is_settled=not is_open_to_change,
             may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
-        if scored.evidence.is_unverified or _may_be_other_failure(scored, incident, cluster):
+        if not is_fact and not is_established(scored.signature, scored.evidence, incident, cluster):
             confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
     return (hypotheses[0], *alternatives)
-
-
-def _may_be_other_failure(scored: ScoredSignature, incident: Incident, cluster: Cluster) -> bool:
-    """Return whether the probes have yet to rule out another failure that looks like this fault."""
-    if scored.signature.fault is FaultType.PAUSE:
-        return scored.evidence.lacks_direct_result
-    servers = {"target": [scored.evidence.component], "pd": list_components(cluster, Role.PD)}
-    misses = (cluster.get_port_probe(name).missed_at for key in scored.signature.must_respond for name in servers[key])
-    return any((missed_at or 0.0) > incident.began for missed_at in misses)
 
 
 def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Cluster) -> Hypothesis:
@@ -280,11 +243,10 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
 
 def _is_guess(scored: ScoredSignature) -> bool:
     """Return whether a fault fits only symptoms that have many causes, such as slow responses."""
-    if scored.signature.fault in _OUTAGE_FAULTS and Symptom.SEEN_BY_PD in scored.evidence.clues:
+    if scored.signature.fault in OUTAGE_FAULTS and Symptom.SEEN_BY_PD in scored.evidence.clues:
         return True
     needed_clues = scored.signature.needs_any
-    firm_clues = scored.evidence.clues.keys() - scored.evidence.weak
-    return bool(needed_clues) and firm_clues.isdisjoint(needed_clues)
+    return bool(needed_clues) and scored.evidence.firm_clues.isdisjoint(needed_clues)
 
 
 def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
@@ -310,13 +272,14 @@ def _score_unknown(signature: Signature, evidence: Evidence) -> ScoredSignature:
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:
     """Score one signature, and collect the strongest evidence for and against it."""
     present = {clue: weight for clue, weight in signature.weights.items() if clue in evidence.clues}
+    present |= {clue: CONTRADICTION_WEIGHT for clue in signature.contradicted_by if clue in evidence.clues}
     # Weak clues count half, and never count against a fault.
     for clue in evidence.weak & present.keys():
         present[clue] = max(0.0, present[clue] / 2)
     missing_clues = {}
-    for clue, (weight, after_s) in signature.missing.items():
+    for clue, after_s in signature.expected_within_s.items():
         if evidence.elapsed >= after_s and evidence.is_missing(clue):
-            missing_clues[f"expected but not observed: {clue.replace('-', ' ')}"] = weight
+            missing_clues[f"expected but not observed: {clue.replace('-', ' ')}"] = MISSING_WEIGHT
 
     score = signature.prior + sum(present.values()) + sum(missing_clues.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in present.items()):

@@ -52,6 +52,8 @@ STEADY_INTERVALS = tuple(build_traffic(t=INCIDENT_START + n, ops=900.0) for n in
 EXAMPLES: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
+    Clue.LOST_WHILE_RUNNING: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
+    Clue.SILENT_ITSELF: collect_evidence(build_finding(Symptom.SILENT)),
     Clue.HOST_SILENT: collect_evidence(
         cluster=Cluster(
             t=NOW,

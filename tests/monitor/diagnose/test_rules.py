@@ -23,7 +23,7 @@ from console.monitor.detect.symptoms import Signal
 from console.monitor.diagnose.evidence import Evidence
 from console.monitor.diagnose.narrative import diagnose
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
-from console.monitor.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
+from console.monitor.diagnose.rules import CONTRADICTION_WEIGHT, REASSURING_CLUES, rank_hypotheses, score_signature
 from console.monitor.diagnose.signatures import Signature, load_signatures
 from tests.monitor.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
@@ -48,13 +48,14 @@ def test_supporting_evidence_never_lowers_a_score(signature: Signature, present:
 @given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
 def test_missing_signal_does_not_change_the_score(signature: Signature, present: set[str]) -> None:
     found = {clue: weight for clue, weight in signature.weights.items() if clue in present}
+    found |= dict.fromkeys(present.intersection(signature.contradicted_by), CONTRADICTION_WEIGHT)
     score = signature.prior + sum(found.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in found.items()):
         score = min(score, 0.0)  # a healthy signal is not evidence of a fault
     assert score_clues(signature, present, has_signals=False) == pytest.approx(score)
 
 
-@pytest.mark.parametrize("signature", [s for s in SIGNATURES if s.missing], ids=lambda s: s.fault)
+@pytest.mark.parametrize("signature", [s for s in SIGNATURES if s.expected_within_s], ids=lambda s: s.fault)
 def test_clue_is_not_missing_before_it_can_appear(signature: Signature) -> None:
     assert score_clues(signature, set(), elapsed=0.0) > score_clues(signature, set(), elapsed=120.0)
 

@@ -107,6 +107,7 @@ def test_the_command_prints_two_signatures_side_by_side(capsys: pytest.CaptureFi
     assert run(["dev", "signatures", "latency", "loss"]) == ExitCode.OK
     rows = [row.split() for row in capsys.readouterr().out.splitlines()]
     assert rows[0] == ["CLUE", "LATENCY", "LOSS"]
-    assert ["far", "10", "[-4]", "-2"] in rows  # Latency gets +10, or -4 if the clue is missing. Loss gets -2.
+    assert ["far", "10*", "[8s]", "."] in rows  # It proves latency, and counts against it if absent for 8s.
+    assert ["capped", "no", "no"] in rows
 
     assert run(["dev", "signatures", "eviction"]) == ExitCode.USAGE  # PD reports it, so it has no weights.

@@ -9,7 +9,7 @@ from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger, Samples
 from console.monitor.detect.symptoms import Signal
 
-from .metrics import FRESH_SCRAPE_S
+from .metrics import FRESH_SCRAPE_S, MIN_COUNTED
 
 MAX_SCRAPE_GAP_S = 8.0  # a longer gap between scrapes could hide a pause of the whole process
 MIN_RISING_SCORE = 2  # a healthy store has a slow score of 1
@@ -43,17 +43,23 @@ class HungDiskDetector(Detector):
 
     def _evaluate_store(self, name: str, metrics: StoreMetrics, cluster: Cluster, ledger: Ledger) -> None:
         score = metrics.values.get("slow_score", 0.0)
-        is_score_rising = score >= max(MIN_RISING_SCORE, self._scores.get(name, 0.0))
+        previous_score = self._scores.get(name)
+        is_score_rising = score >= max(MIN_RISING_SCORE, previous_score or 0.0)
         self._scores[name] = score
-        # Stores probe their disk every second only in 8.5.7 and later. Appends alone also stop in a partition.
-        if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n") != 0:
+        # Appends also stop in a partition, so the disk's own checks must fail too. Before 8.5.7, there is no disk
+        # probe, but the slow score doubles. On an idle cluster, a busy host can double it too.
+        cluster_appends = max(s.metrics.rates.get("append_n", 0.0) for s in cluster.stores.values() if s.metrics)
+        has_score_doubled = previous_score is not None and score >= 2 * max(MIN_RISING_SCORE, previous_score)
+        are_checks_failing = (has_score_doubled and cluster_appends >= MIN_COUNTED) or name in self._still_since
+        if "probe_n" in metrics.rates:
+            are_checks_failing = metrics.rates["probe_n"] == 0
+        if metrics.rates.get("append_n") != 0 or not are_checks_failing:
             self._clear_store(name, metrics.at - metrics.seconds / 2, ledger)
             return
         has_run = name in self._still_since or _has_run_between(metrics, cluster.get_port_probe(name))
         since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
         # Disk probes can be disabled, so rule out a store that is merely idle.
-        is_cluster_writing = any(s.metrics.rates.get("append_n") for s in cluster.stores.values() if s.metrics)
-        should_be_writing = is_score_rising or is_cluster_writing
+        should_be_writing = is_score_rising or cluster_appends > 0
         if has_run and should_be_writing:
             ledger.report(Symptom.DISK_HANGS, name, since, is_extreme=True)
 

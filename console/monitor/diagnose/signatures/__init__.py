@@ -1,8 +1,8 @@
 """Fault signatures loaded from TOML: clues, narrative templates and recommended actions.
 
-A clue that is present adds its weight. A clue that is still absent after a delay, although its signal is available,
-adds its `missing` weight. Weights are log-likelihood ratios: 1 is weak, 2 strong, 4 decisive and -8 a contradiction.
-Faults that are identified only by facts have no weights.
+A clue that is present adds its weight. Weights are log-likelihood ratios: 1 is weak, 2 strong and 4 decisive. Every
+contradiction has the same weight, and so does every expected clue that is missing. The weights rank the causes, and
+`confidence.py` decides whether the first is stated with confidence. Faults that are identified only by facts have none.
 
 The weights are based on docs/facts/tikv.md 5.1-5.4, docs/facts/diagnosis.md 3.2 and 5.2, the recorded faults, and
 `chaos-console dev eval`.
@@ -33,6 +33,8 @@ class Clue(StrEnum):
     ALIVE_BUT_REFUSED = "alive-but-refused"
     CAME_BACK = "came-back"  # the port responded again within seconds
     SILENT_END = "silent-end"  # the process exited with no known reason
+    LOST_WHILE_RUNNING = "lost-while-running"  # an open port closed, and other sources also miss the server
+    SILENT_ITSELF = "silent-itself"  # the server accepts connections and never responds, rather than a proxy
     LONG_SILENCE = "long-silence"
     TWICE = "twice"
     FLAPS = "flaps"
@@ -65,8 +67,12 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         during: The headline while the cause is active.
         after: The headline after the cause has ended.
         needs_any: Without one of these clues, the fault is only a possible cause of an `unknown` diagnosis.
-        must_respond: The servers that must have answered every probe since the incident began. Otherwise, the fault
-            is only "most likely", because their failure has the same symptoms.
+        proven_by: The direct evidence. Without one of these clues, the fault is only "most likely".
+        contradicted_by: Clues that weigh heavily against the fault, and keep it from being stated with confidence.
+        expected_within_s: Clues that count against the fault if they are still absent after this time, although their
+            signal is available.
+        healthy: The servers whose own failure has the same symptoms: the fault's `target`, `pd`, or the `other-stores`.
+        min_duration_s: How long the fault must have lasted while those servers were healthy.
         commands: Commands for the user to copy. They are never run. Each is an `Action`, or a PD API request in the
             form `METHOD PATH [KEY=VALUE ...]`.
         confirm: How to confirm the diagnosis manually.
@@ -84,9 +90,12 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     roles: tuple[Role, ...] = ()
     prior: float = 0.0
     weights: Mapping[str, float] = {}
-    missing: Mapping[str, tuple[float, float]] = {}  # (weight, seconds until the clue counts as missing)
     needs_any: tuple[str, ...] = ()
-    must_respond: tuple[Literal["target", "pd"], ...] = ()
+    proven_by: tuple[str, ...] = ()
+    contradicted_by: tuple[str, ...] = ()
+    expected_within_s: Mapping[str, float] = {}
+    healthy: tuple[Literal["target", "pd", "other-stores"], ...] = ()
+    min_duration_s: float = 0.0
     severity: Literal["info", "warning", "critical"] = "warning"
     commands: tuple[str, ...] = ()
     risks: tuple[str, ...] = ()
@@ -97,6 +106,11 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     pd_sees: bool = True
     states_silent_end: bool = False  # the headline reports the silent exit, so the evidence does not repeat it
     when: Mapping[str, Mapping[str, Any]] = {}
+
+    @property
+    def scored_clues(self) -> set[str]:
+        """The clues that affect the fault's score."""
+        return {*self.weights, *self.contradicted_by, *self.expected_within_s}
 
     def holds_for(self, role: Role) -> bool:
         """Return whether the fault applies to a role. A fault for both stores and PD applies to all servers."""
@@ -130,19 +144,18 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
     """Parse the signature in one TOML table. Raises ValueError if it is invalid.
 
     Args:
-        groups: The shared weight groups that the table's `like` key can refer to.
+        groups: The shared weights and contradictions that the table's `like` key can refer to.
     """
     fields = {name: value for name, value in table.items() if name != "like"}
     try:
-        shared_weights: dict[str, float] = {}
-        for group in table.get("like", ()):
-            shared_weights.update(groups[group])
-        weights = shared_weights | fields.get("weights", {})
-        signature = msgspec.convert({**fields, "fault": fault, "weights": weights}, Signature)
+        for group in (groups[name] for name in table.get("like", ())):
+            fields["weights"] = group.get("weights", {}) | fields.get("weights", {})
+            fields["contradicted_by"] = [*group.get("contradicted_by", ()), *fields.get("contradicted_by", ())]
+        signature = msgspec.convert({**fields, "fault": fault}, Signature)
         signature.adapt_to(signature.when)  # raises if an override or a command is invalid
     except (KeyError, ValueError) as error:
         raise ValueError(f"signature {fault}: {error}") from error
-    if unknown := {*signature.weights, *signature.missing, *signature.needs_any, *signature.when} - CLUE_WORDS:
+    if unknown := {*signature.scored_clues, *signature.needs_any, *signature.proven_by, *signature.when} - CLUE_WORDS:
         raise ValueError(f"signature {fault}: {', '.join(sorted(unknown))} is neither a Symptom nor a Clue")
     return signature
 

@@ -1,16 +1,19 @@
-"""Test that an outage gets no confident cause until the observation that tells it from similar ones has arrived."""
+"""Test that an inferred cause is stated with confidence only once the conditions in its signature hold."""
 
 from __future__ import annotations
 
-from console.model.cluster import Cluster, Instance
+import pytest
+
+from console.model.cluster import Cluster, Instance, Probe, Store
 from console.model.component import Role
 from console.model.incidents.diagnosis import Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.observation import Observation
-from console.monitor.diagnose.evidence import gather_evidence
+from console.monitor.diagnose.confidence import is_established
+from console.monitor.diagnose.evidence import Evidence, gather_evidence
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.diagnose.rules import MAX_UNVERIFIED_CONFIDENCE
-from console.monitor.diagnose.signatures import Clue
+from console.monitor.diagnose.signatures import Clue, load_signatures
 from tests.monitor.detect.builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream
 
 
@@ -80,8 +83,9 @@ def test_store_that_exited_before_the_session_is_not_described_as_running() -> N
     incident = Incident("1", began=0, opened=1, components=("tikv0",), findings=())
 
     evidence = gather_evidence(incident, cluster, "tikv0", blind=False)
+    evidence.add_clue("refused")
 
-    assert evidence.is_unverified
+    assert not is_established(load_signatures()["kill"], evidence, incident, cluster)
     assert Clue.RUNNING not in evidence.clues
 
 
@@ -94,3 +98,30 @@ def test_lagging_replicas_alone_do_not_prove_a_partition() -> None:
         top = diagnose(pipeline, stream, t, t + 1)
 
     assert (top.fault, top.confidence) == ("isolate-peers", MAX_UNVERIFIED_CONFIDENCE)
+
+
+@pytest.mark.parametrize(
+    ("fault", "clues", "lasted_s", "missed_at", "changes", "is_confident"),
+    [
+        pytest.param("isolate-peers", "peers-lost", 20, {}, {}, True, id="established"),
+        pytest.param("isolate-peers", "peers-lost", 9, {}, {}, False, id="too short"),
+        pytest.param("isolate-peers", "peers-lost heartbeat-late", 20, {}, {}, False, id="contradicted"),
+        pytest.param("isolate-peers", "leaders-left", 20, {}, {}, False, id="no direct evidence"),
+        pytest.param("isolate-peers", "peers-lost", 40, {"tikv1": 135}, {}, False, id="the store flaps"),
+        pytest.param("isolate-peers", "peers-lost", 40, {"tikv2": 135}, {}, False, id="a peer has failed"),
+        pytest.param("isolate-peers", "peers-lost", 40, {"tikv1": 105}, {}, True, id="healthy for long enough"),
+        pytest.param("isolate-pd", "pd-lost", 20, {}, {"leader_changed": 50}, True, id="old PD failover"),
+        pytest.param("isolate-pd", "pd-lost", 20, {}, {"leader_changed": 110}, False, id="recent PD failover"),
+    ],
+)
+def test_confidence_rule(fault, clues, lasted_s, missed_at, changes, is_confident) -> None:
+    probes = {name: {"status": Probe(missed_at=t)} for name, t in missed_at.items()}
+    cluster = Cluster(t=100 + lasted_s, stores={name: Store(name) for name in STORES}, probes=probes, **changes)
+    incident = Incident("1", began=100, opened=101, components=("tikv1",), findings=())
+    evidence = Evidence("tikv1", Role.STORE, lasted_s, dict.fromkeys(clues.split(), ""))
+
+    assert is_established(load_signatures()[fault], evidence, incident, cluster) is is_confident
+
+
+def test_every_inferred_cause_declares_its_direct_evidence() -> None:
+    assert [name for name, each in load_signatures().items() if each.weights and not each.proven_by] == []
