@@ -97,7 +97,6 @@ class Acceptance:
             # A refusal offers `--forget` only after the fault has expired.
             expires = max(each.asked + each.duration_s for each in self._history.requests if not each.is_probe)
             if f"chaos-console revert {probe.marker} --forget" in probe.errors:
-                probe.is_forgotten = True
                 await self._run_command(user, "revert", probe.marker, "--forget")
             else:
                 await asyncio.sleep(max(0.0, expires - self._world.now) + STABLE_S)

@@ -131,6 +131,12 @@ def check_secrecy(history: History, _setup: Setup) -> Iterator[str]:
     for listing, cause, shown in _list_foreign_faults(history):
         if cause.request.is_secret and listing.ended < cause.request.asked + cause.request.duration_s:
             yield f"{listing.user} was shown the secret {cause}" if (cause.kind, cause.server) in shown else KEPT
+    for request, cause in product(history.requests, history.causes):
+        is_hidden = cause.request is not None and cause.request.is_secret and cause.request.user != request.user
+        if is_hidden and any(each in request.refusal for each in cause.request.ids):
+            # The refusal may name the server that its user asked for.
+            is_revealed = cause.server in request.refusal and cause.server != request.selector
+            yield f"a refusal told {request.user} of the secret {cause}: {request.refusal}" if is_revealed else KEPT
 
 
 def check_listings(history: History, _setup: Setup) -> Iterator[str]:

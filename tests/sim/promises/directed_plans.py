@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 
-from .plan import WARM_UP_S, Plan, Setup, Step
+from .plan import COMMON_FAULTS, USERS, WARM_UP_S, Plan, Setup, Step
 
 # The scenario, whether the proxy has an HTTP health check, and the range of RTOs around the simulator's recovery time.
 _BOUNDARIES = (
@@ -18,7 +18,7 @@ _BOUNDARIES = (
     ("tidb-pause", True, (5, 16)),
     ("tidb-partition", False, (8, 30)),
 )
-PERIOD = 10  # Every tenth seed has a cluster test, and another tenth a secret fault.
+PERIOD = 10  # Each type of plan is added to every tenth seed.
 LOST_WRITES_PERIOD = 4  # Every fourth test loses writes instead.
 SETUP = Setup(
     seed=1,
@@ -44,6 +44,8 @@ def generate_directed_plans(seed: int) -> Iterator[Plan]:
         yield _generate_test(seed, rng)
     if seed % PERIOD == PERIOD // 2:
         yield _generate_secret_fault(seed, rng)
+    if seed % PERIOD == 1:
+        yield _generate_quorum_attempt(seed, rng)
 
 
 def _generate_test(seed: int, rng: Random) -> Plan:
@@ -60,5 +62,22 @@ def _generate_test(seed: int, rng: Random) -> Plan:
 
 def _generate_secret_fault(seed: int, rng: Random) -> Plan:
     look = Step(WARM_UP_S + rng.randint(15, 25), "bob", "look", (rng.choice(("status", "injections")),))
-    inject = Step(WARM_UP_S, "alice", "inject", ("game-master", f"tikv{rng.randrange(SETUP.stores)}"), 30)
-    return Plan(replace(SETUP, seed=seed), (inject, look))
+    target, other = rng.sample(range(SETUP.stores), 2)
+    inject = Step(WARM_UP_S, "alice", "inject", ("game-master", f"tikv{target}"), 30)
+    rival = Step(look.at, "carol", "inject", ("kill", f"tikv{other}"), 5)  # Its refusal must keep the secret too.
+    return Plan(replace(SETUP, seed=seed), (inject, look, rival))
+
+
+def _generate_quorum_attempt(seed: int, rng: Random) -> Plan:
+    """Let each user take away one voter, until one too many is gone. The last two users may race."""
+    voters = 2 + seed // PERIOD % 4  # odd and even
+    role = "tikv" if voters % 2 and rng.random() < 0.5 else "pd"
+    counts = {"members": voters} if role == "pd" else {"stores": voters, "replicas": voters}
+    times = [WARM_UP_S + 5 * index for index in range((voters + 1) // 2)]
+    steps = []
+    if len(times) > 1 and rng.random() < 0.7:  # One marker is delayed, so that the other user overtakes it.
+        times[-1] = times[-2] + rng.uniform(0, 0.5)
+        delay = ("marker-write", "0", "request", "late")
+        steps.append(Step(WARM_UP_S, USERS[len(times) - 2], "cut-at-request", delay, rng.uniform(0.3, 1.2)))
+    steps += (Step(at, USERS[i], "inject", (rng.choice(COMMON_FAULTS), f"{role}{i}"), 20) for i, at in enumerate(times))
+    return Plan(replace(SETUP, seed=seed, limit=3, remote_users=USERS, **counts), tuple(steps))

@@ -25,6 +25,7 @@ class Request:
     called: float = math.inf  # when its first platform call was sent
     answered: float = math.inf  # when the user got the result
     is_probe: bool = False  # It tests whether the healed lab accepts faults.
+    selector: str = ""  # the target, as the user wrote it
 
 
 @dataclass(eq=False)
@@ -103,7 +104,6 @@ class Probe:
     at: float
     errors: str  # its stderr, or empty if it succeeded
     marker: str = ""  # the injection ID that its refusal names, if the simulation has tried again
-    is_forgotten: bool = False  # The simulation has run the `--forget` command that the refusal printed.
 
 
 @dataclass
@@ -206,8 +206,6 @@ class History:
     watchdog_losses: list[WatchdogLoss] = field(default_factory=list)
     sessions: list[Span] = field(default_factory=list)  # of dashboards, `inject --watch` and `cluster test`
     suspensions: list[Span] = field(default_factory=list)  # of a user's consoles and commands
-    slow_releases: list[Span] = field(default_factory=list)  # of a watchdog's lease
-    request_cuts: list[Span] = field(default_factory=list)  # the bad links that began at a chosen request
     crash_periods: list[CrashPeriod] = field(default_factory=list)
     markers: dict[str, Span] = field(default_factory=dict)  # the owner and first write, by injection ID
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`
@@ -216,7 +214,6 @@ class History:
     failed_connections: list[ClientRequest] = field(default_factory=list)  # of the apps, even if TiDB never saw them
     slowdowns: list[float] = field(default_factory=list)  # seconds in which host noise took half of the capacity
     proxy_refusals: list[float] = field(default_factory=list)  # when it had no backend, although a TiDB was serving
-    killed_reverts: int = 0
     has_lost_writes: bool = False
     lost_write_reads: list[float] = field(default_factory=list)  # when the data check read a key that had lost a write
     ended: float = 0.0

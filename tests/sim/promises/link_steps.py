@@ -38,7 +38,7 @@ class LinkSteps:
         request_type, skip, direction, *_ = step.words
 
         def cut_link() -> None:
-            self._history.request_cuts.append(self._begin_problem(user, "cut", step))
+            self._begin_problem(user, "cut", step)
 
         user.link.trigger = RequestTrigger(request_type, int(skip), direction == "response", cut_link)
 
@@ -49,14 +49,12 @@ class LinkSteps:
 
         user.link.on_next_call = hold_call
 
-    def _begin_problem(self, user: User, problem: str, step: Step) -> Span:
+    def _begin_problem(self, user: User, problem: str, step: Step) -> None:
         if {"lost", "late"} & set(step.words):
             user.link.abandoned_call_loss = float("lost" in step.words)
         user.link.problems.append(problem)
         self._loop.call_later(step.seconds, user.link.problems.remove, problem, context=contextvars.Context())
-        return self._record_problem(user, step.seconds)
+        self._record_problem(user, step.seconds)
 
-    def _record_problem(self, user: User, seconds: float) -> Span:
-        span = Span(user.name, self._loop.time(), self._loop.time() + seconds)
-        self._history.bad_links.append(span)
-        return span
+    def _record_problem(self, user: User, seconds: float) -> None:
+        self._history.bad_links.append(Span(user.name, self._loop.time(), self._loop.time() + seconds))

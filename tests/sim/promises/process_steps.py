@@ -45,7 +45,6 @@ class ProcessSteps:
     async def kill_revert(self, user: User, _step: Step) -> None:
         for process in self._host.list_running(user):
             if process.command == "revert":
-                self._history.killed_reverts += 1
                 self._host.kill(process)
 
     async def kill_watchdog(self, user: User, _step: Step) -> None:
@@ -89,7 +88,6 @@ class ProcessSteps:
             if step := self._injections_on_release.pop(user.name, None):
                 await self._users.inject(user, step)
             if delay_s := self._release_delays_s.pop(user.name, 0.0):
-                self._history.slow_releases.append(Span(user.name, self._now(), self._now() + delay_s))
                 await asyncio.sleep(delay_s)
             await release_lease(*arguments, **options)
 

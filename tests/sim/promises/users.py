@@ -54,6 +54,7 @@ class Users:
                 allows_quorum_loss=asked.allow_quorum_loss,
                 is_secret=ASKED_KIND.get() == "game-master" and not process.user.is_old,
                 is_probe=IS_PROBE.get(),
+                selector=asked.selector,
             )
             self._history.requests.append(request)
             REQUEST.set(request)
