@@ -12,6 +12,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import psutil
@@ -122,7 +123,7 @@ def test_oom_counter_detects_new_kill(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 async def test_process_watch_detects_pause_and_exit() -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
         process = psutil.Process(sleeper.pid)
@@ -140,7 +141,7 @@ async def test_process_watch_detects_pause_and_exit() -> None:
         watch.close()
 
 
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 @pytest.mark.parametrize("is_reaped", [False, True])
 def test_exit_signal_is_read_without_reaping_process(is_reaped: bool) -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
@@ -156,7 +157,7 @@ def test_exit_signal_is_read_without_reaping_process(is_reaped: bool) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 async def test_sigabrt_is_reported_as_crash(servers: MockServers) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     with subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"]) as server:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ctypes
 import fcntl
 import os
 import re
 import struct
+import sys
 import threading
 from collections.abc import Iterable
 from pathlib import Path
@@ -35,6 +37,16 @@ _EXIT_STATUS_FIELD = 49  # index in /proc/PID/stat, counted from the state field
 _PIDFD_GET_INFO = 0xC040FF0B
 _PIDFD_INFO_EXIT = 1 << 3
 _PIDFD_INFO = struct.Struct("Q52xi")
+_SYS_PIDFD_OPEN = 434  # on x86-64 and arm64 alike
+
+
+def _open_pidfd(pid: int) -> int | None:
+    """Return a pidfd, or None if the process is gone or the kernel is not Linux 5.3 or later.
+
+    Portable builds of Python, such as conda's, are compiled without `os.pidfd_open`.
+    """
+    descriptor = ctypes.CDLL(None).syscall(_SYS_PIDFD_OPEN, pid, 0) if sys.platform == "linux" else -1
+    return descriptor if descriptor >= 0 else None
 
 
 def read_status(process: ProcessId) -> str | None:
@@ -94,12 +106,10 @@ class _WatchedProcess:
     def __init__(self, process: ProcessId, exit_event: asyncio.Event) -> None:
         self._process = process
         self._exit_event = exit_event
-        self._pidfd: int | None = None
+        self._pidfd = _open_pidfd(process.pid)
         self._stat_fd: int | None = None
         with contextlib.suppress(OSError):  # the process-level file would aggregate hundreds of threads
             self._stat_fd = os.open(f"/proc/{process.pid}/task/{process.pid}/stat", os.O_RDONLY)
-        with contextlib.suppress(OSError, AttributeError):  # requires Linux 5.3
-            self._pidfd = os.pidfd_open(process.pid)
         if process.find_process() is None:  # the PID may have been reused
             self.close()
             exit_event.set()
@@ -139,12 +149,10 @@ class ExitStatus:
 
     def __init__(self, process: ProcessId, uid: int) -> None:
         self._is_same_user = uid == os.geteuid()
-        self._pidfd: int | None = None
+        self._pidfd = _open_pidfd(process.pid)
         self._stat_fd: int | None = None
         with contextlib.suppress(OSError):
             self._stat_fd = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
-        with contextlib.suppress(OSError, AttributeError):
-            self._pidfd = os.pidfd_open(process.pid)
         if process.find_process() is None:  # the PID may have been reused
             self.close()
 
