@@ -1,7 +1,6 @@
 """TLS configuration for connections to PD and the stores, built from the certificates in the settings.
 
-TiKV and PD use the same certificates on every port (docs/facts/tikv.md 3.1), so one CA and one client certificate are
-enough.
+TiKV and PD use the same certificates on every port, so one CA and one client certificate are enough.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from console.model.health.membership import list_components
 from console.model.incidents.incident import Incident
 
 from .evidence import Evidence
-from .signatures import Signature
+from .signatures import Clue, Signature
 
 
 def is_established(signature: Signature, evidence: Evidence, incident: Incident, cluster: Cluster) -> bool:
@@ -25,7 +25,7 @@ def is_established(signature: Signature, evidence: Evidence, incident: Incident,
         not clues.isdisjoint(signature.proven_by)
         and clues.isdisjoint(signature.contradicted_by)
         and incident.began + evidence.elapsed - healthy_since >= signature.min_duration_s
-        and not _awaits_platform(evidence.component, incident, cluster)
+        and not _awaits_platform(evidence, incident, cluster)
     )
 
 
@@ -41,9 +41,11 @@ def _list_failure_times(signature: Signature, target: str, cluster: Cluster) -> 
         yield from (cluster.leader_changed or 0.0, cluster.pd_resumed or 0.0)
 
 
-def _awaits_platform(name: str, incident: Incident, cluster: Cluster) -> bool:
+def _awaits_platform(evidence: Evidence, incident: Incident, cluster: Cluster) -> bool:
     """Return whether the platform may be about to report an exit, which would replace any inferred cause."""
-    instance = cluster.instances.get(name)
-    if instance is None or instance.state == "unobservable" or cluster.sparse:
-        return False
-    return instance.state == "exited" or cluster.listed_at < incident.began + MAX_EVENT_DELAY_S
+    instance = cluster.instances.get(evidence.component)
+    if instance is not None and instance.state == "exited":
+        return True
+    is_polled = not cluster.sparse and not cluster.traits.is_proxied  # Kubernetes lists its pods only on a change.
+    is_outdated = is_polled and cluster.listed_at < incident.began + MAX_EVENT_DELAY_S
+    return is_outdated and Clue.ALIVE_BUT_REFUSED in evidence.clues

@@ -24,7 +24,7 @@ from .config import LoadConfig
 
 ZIPF_EXPONENT = 0.99  # the YCSB default
 FIRST_RETRY_S = 0.002
-GIVE_UP_S = 20.0  # TiKV's Go client reports an error after this long (docs/facts/tikv.md).
+GIVE_UP_S = 20.0  # Like TiKV's Go client, it retries before it reports an error.
 LOADING_THREADS = 8
 LOADING_TIMEOUT_S = 3 * GIVE_UP_S  # Per record. The request timeout can be much longer.
 

@@ -125,3 +125,20 @@ def test_confidence_rule(fault, clues, lasted_s, missed_at, changes, is_confiden
 
 def test_every_inferred_cause_declares_its_direct_evidence() -> None:
     assert [name for name, each in load_signatures().items() if each.weights and not each.proven_by] == []
+
+
+@pytest.mark.parametrize(
+    ("platform", "fault", "clues", "is_confident"),
+    [
+        ("docker", "partition", "alive-but-refused out-of-reach", False),
+        ("kubernetes", "partition", "alive-but-refused out-of-reach", True),
+        ("docker", "latency", "far", True),
+    ],
+)
+def test_old_listing_matters_only_for_a_closed_port_on_a_polled_platform(platform, fault, clues, is_confident) -> None:
+    instances = {"tikv1": Instance("lab-tikv1-1", "tikv1", Role.STORE, "running")}
+    cluster = Cluster(t=120, instances=instances, listed_at=50, platform=platform)
+    incident = Incident("1", began=100, opened=101, components=("tikv1",), findings=())
+    evidence = Evidence("tikv1", Role.STORE, 20, dict.fromkeys(clues.split(), ""))
+
+    assert is_established(load_signatures()[fault], evidence, incident, cluster) is is_confident
