@@ -73,7 +73,7 @@ HOURS := 4
 soak: .venv/dev.stamp ## Check a long simulated session for resource leaks (HOURS=4)
 	@nice -n 19 $(BIN)/python -m tests.tools.soak --hours $(HOURS) $(ARGS)
 
-screenshots: .venv/dev.stamp ## Regenerate screenshots and the GIF (requires DejaVu Sans Mono)
+screenshots: .venv/dev.stamp ## Regenerate screenshots and the GIF (requires DejaVu Sans Mono and Chromium)
 	@$(BIN)/python -m tests.tools.screenshots
 
 nettools: .venv/run.stamp ## Build the fault helper image

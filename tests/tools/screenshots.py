@@ -107,6 +107,7 @@ async def main() -> int:
     """Capture the screenshots that require a running console."""
     for name, command in TASK_COMMANDS.items():
         await _take_result(name, command)
+    take_sign_off()
     await _take_overview_and_preview(WIDE_SIZE)
     await _take_experiment(WIDE_SIZE)
     await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
@@ -132,6 +133,18 @@ async def _take_result(name: str, command: str) -> None:
         await _pause(pilot, 1.0)
         _save(name, app.export_screenshot(title="Chaos Console"))
         await live.close("the picture is taken")
+
+
+def take_sign_off() -> None:
+    """Render the top of the latest cluster test's report with Chromium."""
+    report = max(Path(os.environ["CHAOS_CONSOLE_HOME"]).glob("cluster-tests/**/*.html"), key=os.path.getmtime)
+    with tempfile.TemporaryDirectory() as profile:
+        options = ["--headless", "--disable-gpu", "--disable-background-networking", "--hide-scrollbars"]
+        options += [f"--user-data-dir={profile}", "--window-size=900,1400"]
+        if os.geteuid() == 0:  # Chromium refuses to start its sandbox as root.
+            options.append("--no-sandbox")
+        command = ["chromium", *options, f"--screenshot={OUTPUT_FOLDER / 'sign-off.png'}", report.as_uri()]
+        subprocess.run(command, capture_output=True, timeout=DEADLINE_S, check=True)
 
 
 async def _take_overview_and_preview(size: tuple[int, int]) -> None:
