@@ -143,6 +143,8 @@ class _Tree:
         self.add_file(source, place, 0o755)
         for library in _list_libraries(source):
             self.add_file(library, library)
+            if not library.startswith(("/lib", "/usr/lib")):  # The image lacks the host's loader cache.
+                self.add_link(f"usr/lib/{os.path.basename(library)}", library)
 
     def add_python(self) -> None:
         """Add the Python interpreter and standard library at their host paths."""

@@ -48,7 +48,7 @@ def run_mariadb() -> Iterator[MariaDb]:
     """Run a server with a new data directory, or skip the test if MariaDB is not installed."""
     program = shutil.which("mariadbd", path=f"{os.environ['PATH']}:/usr/sbin")
     if program is None:
-        pytest.skip("mariadbd is not installed (Debian package mariadb-server-core)")
+        pytest.skip("mariadbd is not installed (Debian packages mariadb-server-core and mariadb-client-core)")
     with tempfile.TemporaryDirectory() as folder, reserve_port() as port:
         common = ("--no-defaults", f"--datadir={folder}/data", f"--user={getpass.getuser()}", *_OPTIONS)
         install = ("mariadb-install-db", *common, "--auth-root-authentication-method=normal", "--skip-test-db")

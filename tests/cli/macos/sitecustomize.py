@@ -59,6 +59,7 @@ def imitate_macos():
     for module, names in LINUX_ONLY.items():
         for name in names:
             vars(module).pop(name, None)
+    os.process_cpu_count = os.cpu_count  # The Linux version calls `sched_getaffinity`.
     sys.modules.pop("selectors", None)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     socket.socket = BsdSocket
