@@ -110,8 +110,8 @@ def test_lagging_replicas_alone_do_not_prove_a_partition() -> None:
         pytest.param("isolate-peers", "peers-lost", 40, {"tikv1": 135}, {}, False, id="the store flaps"),
         pytest.param("isolate-peers", "peers-lost", 40, {"tikv2": 135}, {}, False, id="a peer has failed"),
         pytest.param("isolate-peers", "peers-lost", 40, {"tikv1": 105}, {}, True, id="healthy for long enough"),
-        pytest.param("isolate-pd", "pd-lost", 20, {}, {"leader_changed": 50}, True, id="old PD failover"),
-        pytest.param("isolate-pd", "pd-lost", 20, {}, {"leader_changed": 110}, False, id="recent PD failover"),
+        pytest.param("isolate-pd", "pd-lost", 30, {}, {"leader_changed": 50}, True, id="old PD failover"),
+        pytest.param("isolate-pd", "pd-lost", 30, {}, {"leader_changed": 110}, False, id="recent PD failover"),
     ],
 )
 def test_confidence_rule(fault, clues, lasted_s, missed_at, changes, is_confident) -> None:
