@@ -133,6 +133,7 @@ def check_secrecy(history: History, _setup: Setup) -> Iterator[str]:
             yield f"{listing.user} was shown the secret {cause}" if (cause.kind, cause.server) in shown else KEPT
     for request, cause in product(history.requests, history.causes):
         is_hidden = cause.request is not None and cause.request.is_secret and cause.request.user != request.user
+        is_hidden = is_hidden and request.answered < cause.request.asked + cause.request.duration_s
         if is_hidden and any(each in request.refusal for each in cause.request.ids):
             # The refusal may name the server that its user asked for.
             is_revealed = cause.server in request.refusal and cause.server != request.selector
