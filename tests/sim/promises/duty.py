@@ -22,8 +22,12 @@ def choose_retry_limit(request_age_s: float) -> float:
 
 
 def is_covered(request: Request, revert: RevertRequest) -> bool:
-    """Return whether a revert includes a fault. The journal has every fault whose call has been sent."""
-    return revert.user == request.user and request.called < revert.at and set(revert.ids) <= set(request.ids)
+    """Return whether a revert includes a fault. The journal has every fault whose call has been sent.
+
+    A call that is sent after the command has started may or may not be in the journal when the command reads it.
+    """
+    is_earlier = request.called < revert.at - revert.startup_s
+    return revert.user == request.user and is_earlier and set(revert.ids) <= set(request.ids)
 
 
 def list_unattended(history: History, request: Request) -> list[Span]:

@@ -84,6 +84,7 @@ class RevertRequest:
     at: float
     ids: tuple[str, ...] = ()  # empty for all of the user's faults
     exited: float = math.inf  # when the command exited, unless it was killed
+    startup_s: float = 0.0  # from the start of its command until `at`
 
 
 @dataclass

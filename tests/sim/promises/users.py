@@ -146,7 +146,7 @@ class Users:
 
         def record_request() -> None:
             if not any(each is request for each in self._history.revert_requests):
-                request.at = self._now()
+                request.startup_s, request.at = self._now() - request.at, self._now()
                 self._history.revert_requests.append(request)
 
         self._host.loop.call_later(STARTUP_S, record_request)
