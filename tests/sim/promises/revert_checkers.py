@@ -95,7 +95,8 @@ def check_overdue_is_reported(history: History, _setup: Setup) -> Iterator[str]:
         for cause in _list_faults(history, command.user):
             gaps = [find_gap(history, loss, cause.request) for loss in losses if cause.request.asked <= loss.began]
             is_overdue = max(cause.began, _find_expiry(cause.request) + OVERDUE_S) < command.began < cause.ended
-            if not is_overdue or not any(gap.began < command.began < gap.ended for gap in gaps):
+            is_attended = command.began < cause.request.answered < math.inf  # Its `inject` is still reverting it.
+            if not is_overdue or is_attended or not any(gap.began < command.began < gap.ended for gap in gaps):
                 continue
             yield KEPT
             if not (command.code and "watchdog" in command.errors):
