@@ -1,6 +1,6 @@
 """Parses server command lines to find the program that runs and the addresses that it advertises.
 
-TiKV and PD accept `--flag value` and `--flag=value`. go-ycsb uses `-p tikv.pd=...` (docs/facts/tikv.md 6.2).
+TiKV and PD accept `--flag value` and `--flag=value`. go-ycsb uses `-p tikv.pd=...`.
 """
 
 from __future__ import annotations

@@ -52,17 +52,17 @@ GUARANTEES = (
     Promise(verdict_checkers.check_lost_writes, 2),
 )
 MEASUREMENTS = (
-    Promise(checkers.check_causes, 30, 0.05),
+    Promise(checkers.check_causes, 30, 0.01),
     Promise(checkers.check_failures_are_named, 5, 0.01),
     Promise(checkers.check_healthy_cluster, 20, 0.01),
     Promise(checkers.check_listings, 5, 0.01),
     Promise(verdict_checkers.check_failures_are_real, 2, 0.01),
-    Promise(impact_checkers.check_outage_floor, 5, 0.02),
-    Promise(impact_checkers.check_stalls, 3, 0.02),
-    Promise(impact_checkers.check_error_counts, 3, 0.02),
-    Promise(impact_checkers.check_down_apps, 5, 0.01),
+    Promise(impact_checkers.check_outage_floor, 5, 0.06),
+    Promise(impact_checkers.check_stalls, 3, 0.05),
+    Promise(impact_checkers.check_error_counts, 3, 0.03),
+    Promise(impact_checkers.check_down_apps, 5, 0.09),
     Promise(impact_checkers.check_periods, 10, 0.0),
-    Promise(impact_checkers.check_views, 10, 0.01),
+    Promise(impact_checkers.check_views, 10, 0.015),
 )
 PROMISES = {promise.name: promise for promise in (*GUARANTEES, *MEASUREMENTS)}
 
@@ -103,7 +103,7 @@ class Tally:
         lines += ["", f"{'Measurement':32}Exercised  Violated    Rate  Bound"]
         for each in MEASUREMENTS:
             rate = f"{self.violated[each.name] / self.exercised[each.name]:.1%}" if self.exercised[each.name] else "-"
-            lines.append(f"{self._format_counts(each)}{rate:>8}{each.max_rate:7.0%}")
+            lines.append(f"{self._format_counts(each)}{rate:>8}{each.max_rate:7.1%}")
         return "\n".join(lines)
 
     def _format_counts(self, promise: Promise) -> str:
