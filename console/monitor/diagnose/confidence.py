@@ -13,7 +13,7 @@ from console.model.health.component_health import MAX_EVENT_DELAY_S
 from console.model.health.membership import list_components
 from console.model.incidents.incident import Incident
 
-from .evidence import Evidence
+from .evidence import Evidence, list_findings
 from .signatures import Clue, Signature
 
 
@@ -24,9 +24,16 @@ def is_established(signature: Signature, evidence: Evidence, incident: Incident,
     return (
         not clues.isdisjoint(signature.proven_by)
         and clues.isdisjoint(signature.contradicted_by)
-        and incident.began + evidence.elapsed - healthy_since >= signature.min_duration_s
+        and _find_evidence_end(signature, evidence, incident) - healthy_since >= signature.min_duration_s
         and not _awaits_platform(evidence, incident, cluster)
     )
+
+
+def _find_evidence_end(signature: Signature, evidence: Evidence, incident: Incident) -> float:
+    """Return when the direct evidence was last seen. Other symptoms can keep an incident open for longer."""
+    end = incident.began + evidence.elapsed
+    proofs = (each for each in list_findings(incident, evidence.component) if each.symptom in signature.proven_by)
+    return min(end, max((each.cleared or end for each in proofs), default=end))
 
 
 def _list_failure_times(signature: Signature, target: str, cluster: Cluster) -> Iterator[float]:
