@@ -110,8 +110,10 @@ class _CleanBytes(io.RawIOBase):
         return len(data)
 
     def flush(self) -> None:
-        if not self.closed:
-            self._stream.flush()
+        self._stream.flush()
+
+    def close(self) -> None:
+        """Do nothing. The finalizer calls this, possibly during shutdown, when the stream can no longer flush."""
 
 
 MAX_DEPTH = 40  # maximum nesting depth; PD and engine responses have fewer than ten levels
