@@ -72,7 +72,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         expected_within_s: Clues that count against the fault if they are still absent after this time, although their
             signal is available.
         healthy: The servers whose own failure has the same symptoms: the fault's `target`, `pd`, or the `other-stores`.
-        min_duration_s: How long the direct evidence must have lasted while those servers were healthy.
+        min_duration_s: How long after the onset, and those servers' last failure, the evidence must still be present.
         commands: Commands for the user to copy. They are never run. Each is an `Action`, or a PD API request in the
             form `METHOD PATH [KEY=VALUE ...]`.
         confirm: How to confirm the diagnosis manually.
