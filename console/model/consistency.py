@@ -62,6 +62,8 @@ class Operation(Struct, frozen=True, omit_defaults=True):
     node: str = ""  # the store that received the request
     # For a failed cas, a 1-tuple with the actual value. Otherwise empty.
     found: tuple[Any, ...] = ()
+    # For a successful bank operation, the `(account, version)` pairs that it read. A transfer increments them.
+    account_versions: tuple[tuple[int, int], ...] = ()
 
 
 class Verdict(LabeledEnum):

@@ -55,6 +55,7 @@ class _Event(msgspec.Struct):
     client: Any = None
     node: Any = None
     found: Any = None
+    account_versions: tuple[tuple[int, int], ...] = ()
 
 
 class ParsedHistory:
@@ -232,6 +233,7 @@ class ParsedHistory:
                 key=intern(key, key),
                 node=node,
                 found=found_values,
+                account_versions=self.freeze(completion.account_versions) if is_done else (),
             )
         )
 

@@ -57,6 +57,8 @@ class HistoryWriter:
             event["node"] = operation.node
         if operation.found:
             event["found"] = operation.found
+        if operation.account_versions:
+            event["account_versions"] = operation.account_versions
         self._file.write(msgspec.json.encode(event) + b"\n")
         self._file.flush()
         self._index += 1

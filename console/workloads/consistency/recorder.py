@@ -358,7 +358,14 @@ def _list_steps(workloads: list[Workload]) -> dict[_Step, int]:
 
 def _complete_operation(invocation: Operation, response: Response, ended: float) -> Operation:
     result = response.result
-    operation = replace(invocation, outcome=result.outcome, found=response.found, ended=ended, node=result.store)
+    operation = replace(
+        invocation,
+        outcome=result.outcome,
+        found=response.found,
+        account_versions=response.account_versions,
+        ended=ended,
+        node=result.store,
+    )
     if invocation.function != READ:
         return operation
     if result.outcome is OperationOutcome.UNKNOWN:  # a read has no effect, so it simply failed

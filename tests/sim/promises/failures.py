@@ -105,12 +105,6 @@ class Failures:
         written = {key: value for key, value in committed.items() if value != before.get(key, value)}
         await asyncio.sleep(1)  # By then, these writes are acknowledged.
         lost = {key for key, value in written.items() if key.startswith(prefixes) and committed.get(key) == value}
-        # The manual's limit: whole transfers can vanish without changing the bank's total. They stay, so that a later
-        # attempt loses something that the check can notice.
-        banks = tuple(table.prefix for name, table in tables.items() if name.endswith(".bank"))
-        accounts = {key for key in lost if key.startswith(banks)}
-        if sum(int(committed[key]) - int(before[key]) for key in accounts) == 0:
-            lost -= accounts
         committed.update({key: before[key] for key in lost})
         return lost
 

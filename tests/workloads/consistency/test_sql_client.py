@@ -191,9 +191,10 @@ async def test_correct_database_passes_and_is_dropped(server: MariaDb, lab: SqlL
     [
         # Five accounts start with 100 each. The replacement has the same length, so the packet header stays valid.
         (b"SET balance = ", b"SET balance=1+", "read a total of 500 in 5 accounts"),
+        (b", version = ", b",version=0& ", "read version 0 of account"),
         (COMMIT_PACKET, ROLLBACK_PACKET, "acknowledged"),
     ],
-    ids=["inflated balance", "commit packet becomes rollback"],
+    ids=["inflated balance", "version never advances", "commit packet becomes rollback"],
 )
 async def test_planted_bug_is_found(
     server: MariaDb, lab: SqlLab, tmp_path: Path, statement: bytes, planted: bytes, reason: str

@@ -94,7 +94,7 @@ async def _roll_back(statement: Statement) -> None:
 # Rows
 
 
-@_answers(rf"SELECT (?P<column>v|balance) FROM {_TABLE} (?P<stale>AS OF)?.*WHERE \w+ = %s(?P<locks> FOR UPDATE)?")
+@_answers(rf"SELECT (?:v|(?P<bank>balance, version)) FROM {_TABLE} (?P<stale>AS OF)?.*= %s(?P<locks> FOR UPDATE)?")
 async def _select_row(statement: Statement) -> Rows:
     key = statement.table.build_key(statement.values[0])
     if statement.match["locks"]:
@@ -102,7 +102,7 @@ async def _select_row(statement: Statement) -> Rows:
     value = await statement.session.read(key, is_stale=bool(statement.match["stale"]))
     if value is None:
         return []
-    return [(int(value) if statement.match["column"] == "balance" else value,)]
+    return [_decode_account(value) if statement.match["bank"] else (value,)]
 
 
 @_answers(rf"SELECT k FROM {_TABLE} WHERE k >= ")
@@ -113,11 +113,15 @@ async def _select_keys(statement: Statement) -> Rows:
     return [(key.removeprefix(table.prefix),) for key in list(rows)[:limit]]
 
 
-@_answers(rf"SELECT id, balance FROM {_TABLE}")
-async def _select_balances(statement: Statement) -> Rows:
+@_answers(rf"SELECT id, balance, version FROM {_TABLE}")
+async def _select_accounts(statement: Statement) -> Rows:
     table = statement.table
     rows = await statement.session.scan(table.prefix, table.end)
-    return [(int(key.removeprefix(table.prefix)), int(value)) for key, value in rows.items()]
+    return [(int(key.removeprefix(table.prefix)), *_decode_account(value)) for key, value in rows.items()]
+
+
+def _decode_account(value: bytes) -> tuple[int, ...]:
+    return tuple(map(int, value.split(b",")))
 
 
 @_answers(rf"SELECT 1 AS \w+(?: FROM {_TABLE})?")
@@ -130,15 +134,15 @@ async def _select_one(statement: Statement) -> Rows:
 
 @_answers(rf"INSERT INTO {_TABLE} VALUES (?P<rows>.*)")
 async def _insert(statement: Statement) -> None:
-    rows = [statement.values] if statement.values else re.findall(r"(\d+), (\d+)", statement.match["rows"])
+    rows = [statement.values] if statement.values else re.findall(r"\((\d+), ([\d, ]+)\)", statement.match["rows"])
     for primary_key, value in rows:
         await statement.session.write(statement.table.build_key(primary_key), str(value).encode())
 
 
-@_answers(rf"UPDATE {_TABLE} SET \w+ = %s WHERE \w+ = %s")
+@_answers(rf"UPDATE {_TABLE} SET .* = %s WHERE \w+ = %s")
 async def _update(statement: Statement) -> None:
-    value, primary_key = statement.values
-    await statement.session.write(statement.table.build_key(primary_key), str(value).encode())
+    *values, primary_key = statement.values
+    await statement.session.write(statement.table.build_key(primary_key), ", ".join(map(str, values)).encode())
 
 
 # Schema

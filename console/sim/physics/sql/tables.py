@@ -1,4 +1,4 @@
-"""Maps tables to key ranges of the simulated stores. A table has one key column and one value column."""
+"""Maps tables to key ranges of the simulated stores. A row is stored as one value."""
 
 from __future__ import annotations
 

@@ -88,6 +88,7 @@ class Response(Struct, frozen=True):
     result: RawResult
     value: Any = None  # the value returned by a read
     found: tuple[Any, ...] = ()  # see `Operation.found`
+    account_versions: tuple[tuple[int, int], ...] = ()
     is_from_former_leader: bool = False  # such a read is expected to fail
     is_declined: bool = False  # the workload rolled back on purpose, after valid responses
 
