@@ -59,7 +59,7 @@ from console.util.own_process import pause_garbage_collection
 from .completion import KIND, TARGET
 
 if TYPE_CHECKING:
-    from console.model.view import TimelineEvent
+    from console.model.view import TimelineEvent, View
     from console.session.live import Session
 
 BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
@@ -375,8 +375,7 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     try:
         await _require_observed(session)
         began = session.now()
-        if any(map(_needs_client_baseline, request.abort_if)):
-            await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
+        await session.wait_until(lambda: _can_evaluate(request.abort_if, session.view()), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
         injection_ids = [injection.id for injection in injections]
         if options.speed > 1 and session.is_embedded:
@@ -398,8 +397,13 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     return print_outcome(session, injection_ids, as_json)
 
 
-def _needs_client_baseline(abort_condition: str) -> bool:
-    return any(metric in abort_condition for metric in ("throughput", "errors", "latency"))
+def _can_evaluate(abort_conditions: Sequence[str], view: View) -> bool:
+    """Return whether clients have reported enough for these conditions."""
+    conditions = [parse_condition(text) for text in abort_conditions]
+    if any(condition.needs_baseline for condition in conditions):
+        return bool(view.impact.baseline_ops)
+    needs_clients = any(condition.metric in ("throughput", "errors", "latency") for condition in conditions)
+    return not needs_clients or bool(view.cluster.workload.intervals)
 
 
 async def _expire_in_simulated_time(session: Session, injections: Sequence[Injection]) -> None:

@@ -53,6 +53,10 @@ class AbortCondition(Struct, frozen=True):
     unit: str
     hold_s: float = 0.0
 
+    @property
+    def needs_baseline(self) -> bool:
+        return self.metric == "throughput" and self.unit == "%"
+
     def __str__(self) -> str:
         hold_text = f" for {self.hold_s:g}s" if self.hold_s else ""
         comparison = "<" if self.below else ">"
@@ -126,7 +130,7 @@ def start_watch(
     """
     requested_conditions = [parse_condition(t) for t in conditions]
     for condition in requested_conditions:
-        if condition.metric == "throughput" and condition.unit == "%" and not baseline_ops:
+        if condition.needs_baseline and not baseline_ops:
             raise AbortError(f"abort condition {condition}: a percentage requires baseline throughput")
     return AbortWatch(
         tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), baseline_ops

@@ -1,4 +1,4 @@
-"""Test that `inject --for` counts simulated time."""
+"""Test that `inject` ends a simulated fault on time, or on its abort condition."""
 
 from __future__ import annotations
 
@@ -31,3 +31,15 @@ def test_fast_simulation_reverts_before_the_real_time_deadline(
 
     with closing(sqlite3.connect(tmp_path / "console.db")) as db:
         assert DURATION_OVER in "".join(db.iterdump())  # the recorded reason for the revert
+
+
+@pytest.mark.thorough
+def test_relative_abort_condition_waits_for_the_baseline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    relax_deadlines(monkeypatch.setattr)
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+
+    assert run_command(["inject", "pause", "tikv1", "30s", "--sim", "--abort-if", "throughput < 30%"]) == 1
+
+    with closing(sqlite3.connect(tmp_path / "console.db")) as db:
+        reverts = [row for row in db.iterdump() if "'revert'" in row]
+    assert "throughput < 30%" in "".join(reverts)
