@@ -151,7 +151,11 @@ def _evaluate_criteria(
 def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> tuple[Status, str]:
     if demo_end.code == ExitCode.INTERRUPTED and not demo_end.deviations:
         return Status.FAILED, "the demo was stopped before its end"
-    unmet = [f"{compact_units(verdict.criterion)} failed" for verdict in verdicts if not verdict.passed]
+    unmet = [
+        f"{compact_units(verdict.criterion)} {'was not measured' if verdict.passed is None else 'failed'}"
+        for verdict in verdicts
+        if not verdict.passed
+    ]
     if demo_end.deviations or unmet:
         return Status.FAILED, "; ".join([*demo_end.deviations, *unmet])
     if demo_end.code:

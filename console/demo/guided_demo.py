@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -470,7 +471,22 @@ class GuidedDemo:
             self._stage.print_line(comparison)
         if self._options.save_result is not None:
             await self._options.save_result()
-        await self._stage.wait_for_presenter(chapter)
+        following = asyncio.create_task(self._follow_recovery(comparison))
+        try:
+            await self._stage.wait_for_presenter(chapter)
+        finally:
+            following.cancel()
+
+    async def _follow_recovery(self, comparison: str) -> None:
+        """Update the result once the cluster recovers, if the presenter did not wait for that."""
+        tracker = self._session.tracker
+
+        def is_recovering() -> bool:
+            return tracker.latest_injected is not None and tracker.latest_injected.healthy is None
+
+        if is_recovering() and await self._session.wait_until(lambda: not is_recovering(), MAX_DEMO_S):
+            assert tracker.latest_injected is not None
+            self._show_summary(tracker.latest_injected, comparison)
 
     def _show_summary(self, record: FaultRecord, comparison: str) -> None:
         """Show the final caption.

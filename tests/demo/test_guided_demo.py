@@ -492,6 +492,27 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
     run_in_virtual_time(present())
 
 
+@pytest.mark.thorough
+def test_verdict_waits_for_a_recovery_whose_wait_was_skipped() -> None:
+    async def present() -> None:
+        async with open_virtual_session(seed=1) as session:
+            demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None))
+            running = asyncio.create_task(demo.run())
+            await asyncio.sleep(1)
+            while (chapter := session.view().chapter).result is None:
+                if chapter.waiting or chapter.number == chapter.total - 1:
+                    demo.next_chapter()
+                await asyncio.sleep(0.1)
+            assert chapter.result.verdict == "INCONCLUSIVE: recovery < 90s was not measured"
+
+            await asyncio.sleep(60)
+            assert session.view().chapter.result.verdict.startswith("PASS: ")
+            await demo.abort()
+            await running
+
+    run_in_virtual_time(present())
+
+
 def test_skipping_every_wait_is_not_a_deviation() -> None:
     async def present() -> GuidedDemo:
         async with open_virtual_session(seed=1) as session:
