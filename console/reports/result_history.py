@@ -151,7 +151,9 @@ class ResultHistory(Struct, frozen=True):
     def list_caveats(self) -> Iterator[str]:
         """Yield what makes a later PASS weaker than it looks."""
         for earlier, later in pairwise(self.results):
-            if earlier.subject != later.subject:
+            if not _have_same_format(earlier, later):
+                yield "An earlier version saved one of the results, so changes to the setup are unknown."
+            elif earlier.subject != later.subject:
                 first, second = (each.subject or "an unnamed subject" for each in (earlier, later))
                 yield f"The runs tested {first}, and then {second}."
             if earlier.limit_s and later.limit_s and later.limit_s > earlier.limit_s:
@@ -161,6 +163,8 @@ class ResultHistory(Struct, frozen=True):
     def changes(self) -> list[Change]:
         changes = []
         for number, results in enumerate(pairwise(self.results), 2):
+            if not _have_same_format(*results):
+                continue
             before, after = (dict(list_setup(each)) for each in results)
             labels = [label for label in after if label and before.get(label, after[label]) != after[label]]
             changes += [Change(number, label, before[label], after[label]) for label in labels]
@@ -203,6 +207,11 @@ def describe_verdict(histories: Sequence[ResultHistory]) -> str:
         each.result.verdict == WITH_GAPS and each.row.status is not CheckStatus.PASS for each in last_attempts
     )
     return f"{WITH_GAPS if has_gaps and status is CheckStatus.PASS else status.label}: {', '.join(parts)}"
+
+
+def _have_same_format(first: Checklist, second: Checklist) -> bool:
+    """Results of older versions have no objective or subject, and word their setup differently."""
+    return bool(first.objective) == bool(second.objective)
 
 
 def list_setup(result: Checklist) -> Facts:

@@ -91,6 +91,24 @@ def test_pair_of_different_subjects_keeps_no_earlier_pass() -> None:
     assert list(history.list_caveats()) == ["The runs tested shop, and then billing."]
 
 
+def test_result_of_an_older_version_shows_no_false_change() -> None:
+    old = build_result("FAIL", subject="", limit_s=10, setup=(("Cluster", "3 PD"),))
+    new = build_result("PASS", limit_s=10, objective="Back in 10s.", setup=(("Cluster", "lab: 3 PD"),))
+    (history,) = group_results([old, new], is_pair=True)
+    (caveat,) = history.list_caveats()
+    assert (history.changes, caveat.endswith("changes to the setup are unknown.")) == ([], True)
+
+
+def test_report_of_a_test_prints_a_command_that_works(tmp_path: Path, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    save_checklist(get_state_dir(), build_result("PASS"))
+
+    assert run(["experiment", "report", "a"]) == 2
+    assert run(capsys.readouterr().err.split("`")[1].split()[1:]) == 0
+    assert "tidb-pause" in (tmp_path / "report.html").read_text()
+
+
 def test_document_says_what_changed_and_what_is_unknown() -> None:
     before = build_result("FAIL", "PASS", objective="Back in 10s.", setup=(("Proxy", "TCP checks"),))
     advice = Advice(fix="Change the proxy.", commands=("chaos-console app test",))

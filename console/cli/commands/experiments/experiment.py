@@ -54,7 +54,9 @@ from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.reports.run_result import build_run_result
 from console.session.options import Options
+from console.settings import get_state_dir
 from console.storage import StorageError, started_runs
+from console.storage.checklists import find_checklist
 from console.storage.runs import StoredRun, find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -408,6 +410,9 @@ def print_report(run_id: str, as_json: bool, results: Results) -> int:
 
 
 def _build_no_report_failure(run_id: str) -> CommandError:
+    if (test := find_checklist(get_state_dir(), run_id)) is not None and test.is_test:
+        command = f"chaos-console experiment compare {run_id} --html report.html"
+        return CommandError(f"{run_id} is a test, not a run; for its report, run `{command}`", ExitCode.USAGE)
     begun_run = run_async(query_database(lambda db: started_runs.find_begun_run(db, run_id)))
     if begun_run is None:
         return CommandError(f"run {run_id!r} not found; see `chaos-console experiment runs`", ExitCode.USAGE)
