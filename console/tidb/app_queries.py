@@ -55,7 +55,9 @@ OR stmt_type IN ('Select', 'other') AND has_from THEN '{Category.WORK}' ELSE '{C
 _GROUPS = f"""SELECT sample_user, schema_name, {_TRAITS}, SUM(exec_count) AS executions, SUM(sum_errors) AS failures,
 SUM(sum_latency) AS latency, MAX(last_seen) AS last_run, MAX(summary_begin_time) AS opened
 FROM information_schema.statements_summary GROUP BY 1, 2, 3, 4, 5, 6"""  # noqa: S608
-_COUNTERS = f"""{SELECT} 'server', @@hostname, CONCAT(@@port), '', @@global.tidb_enable_stmt_summary, 0, 0, 0, 0
+# TiDB truncates a UNION's column to the longest length that it can infer, so the port is cast to that of a name.
+_COUNTERS = f"""{SELECT} 'server', @@hostname, CAST(@@port AS CHAR({MAX_NAME_LENGTH})), '',
+@@global.tidb_enable_stmt_summary, 0, 0, 0, 0
 UNION ALL SELECT 'statements', sample_user, IFNULL(schema_name, SUBSTRING_INDEX(table_names, '.', 1)), {_CATEGORY},
 SUM(executions), SUM(failures), SUM(latency), MAX(last_run) + 0, MAX(opened) + 0 FROM ({_GROUPS}) AS g GROUP BY 2, 3, 4
 UNION ALL SELECT 'errors', user, '', CONCAT(error_number), error_count, TIMESTAMPDIFF(SECOND, first_seen, last_seen),

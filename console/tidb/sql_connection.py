@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import Any
 
 import aiomysql
@@ -27,6 +28,7 @@ class _TlsOnlyConnection(aiomysql.Connection):  # type: ignore[misc]  # aiomysql
 
 async def open_connection(host: str, port: int | None, login: dict[str, Any]) -> Any:
     """Connect and log in. If `login` has an SSL context, a server without TLS causes MySQL error 2026."""
+    warnings.filterwarnings("ignore", category=aiomysql.Warning)  # The driver prints the server's warnings to stderr.
     if login["ssl"] is None:
         return await aiomysql.connect(host=host, port=port, autocommit=True, **login)
     connection = _TlsOnlyConnection(host=host, port=port, autocommit=True, **login)

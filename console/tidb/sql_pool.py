@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import os
 import ssl
-import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -100,7 +99,6 @@ class SqlPool:
         self._login: dict[str, Any] = {}
         self._login_count = 0
         self._has_logged_in = False
-        warnings.filterwarnings("ignore", category=aiomysql.Warning)
 
     def is_transient(self, code: str) -> bool:
         """Return whether a request that failed with this code is worth repeating, and that cannot lock the account.
