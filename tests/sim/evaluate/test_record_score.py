@@ -141,7 +141,7 @@ LOST_POINTS = {
     "bandwidth_store_leader": (0, 0.6),
     "cpu_quota_leader": (0, 0.6),
     "live_session_busy_host": (0.2, 1.2),
-    "live_session_control": (0, 2),
+    "live_session_control": (0, 1.6),
     "live_session_grey": (0, 2),
     "overload": (0, 1),
     "stand_ins_back_to_back": (1.2, 5.6),
