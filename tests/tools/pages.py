@@ -53,6 +53,9 @@ chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to 
 chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD leader, as if it hung
 ```
 
+`--watch` injects without waiting for baselines, so it can miss the cause of a gray failure, and the impact on SQL
+clients. To see those, open the dashboard first.
+
 Unless noted, a fault lasts 300s and can target any server. `chaos-console faults` shows which types are available on
 your platform. The preview (`--dry-run`) uses Docker stats to estimate whether a parameter value will have an effect,
 and suggests a better one if not.
