@@ -14,7 +14,7 @@ from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.clock import Clock
 from console.monitor.state.client_metrics.sql_traffic import is_server_lost
 from console.tidb.app_counter import AppCounter
-from console.tidb.app_queries import MAX_DIGESTS, ServerCounters, Totals
+from console.tidb.app_queries import MAX_DIGESTS, ServerCounters, Sessions, Totals
 from console.tidb.server_sessions import OpenSession, ServerSessions
 from console.tidb.sql_errors import SqlSetupError
 from console.util.safe_output import clean_line
@@ -98,14 +98,20 @@ class AppPoller:
             self._record(latest)
 
     async def _update_usual(self, polled: Sequence[ServerCounters]) -> None:
-        """Look up the usual latency of each long-running statement, at most once a minute."""
+        """Look up the usual latency of each long-running statement, once a minute or when it has first finished."""
         now = self._clock.now()
         self._usual = {digest: entry for digest, entry in self._usual.items() if now - entry[0] < USUAL_LATENCY_AGE_S}
         sessions = sorted((each for server in polled for each in server.sessions), key=lambda each: -each.age_s)
-        new = dict.fromkeys(each.digest for each in sessions if each.digest and each.digest not in self._usual)
+        new = dict.fromkeys(each.digest for each in sessions if each.digest and self._needs_lookup(each, now))
         if new:
             totals = await self._sessions.read_usual(list(new)[:MAX_DIGESTS])
             self._usual |= {digest: (now, each) for digest, each in totals.items()}
+
+    def _needs_lookup(self, sessions: Sessions, now: float) -> bool:
+        if sessions.digest not in self._usual:
+            return True
+        read_at, totals = self._usual[sessions.digest]
+        return not totals.executions and now - sessions.age_s > read_at  # Those that were running then have finished.
 
 
 def _list_serving(cluster: Cluster) -> list[str]:
