@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from console.tidb.app_queries import Category, Client, read_counters
+from console.tidb.app_queries import Category, Client, read_counters, read_latencies
 from console.tidb.sql_connection import open_connection
 from console.tidb.sql_pool import SqlSession
 from tests.support.ports import reserve_port
@@ -25,8 +25,12 @@ def test_long_names_are_not_truncated(programs, tmp_path) -> None:
         client = SqlSession(connection=await open_connection("127.0.0.1", port, login))
         await client.execute("SELECT id FROM orders")
         waiting = asyncio.create_task(client.execute("SELECT SLEEP(60)"))
-        await asyncio.sleep(2)  # Only a statement that has run for a second has a digest.
+        await read_latencies(session, ["0"])  # Its text contains the prefix of a check's database.
         counters = await read_counters(session)
+        async with asyncio.timeout(30):  # Only a statement that has run for a second has a digest.
+            while not any(each.digest for each in counters.sessions):
+                await asyncio.sleep(0.2)
+                counters = await read_counters(session)
         waiting.cancel()
         client.close()
         session.close()
@@ -36,4 +40,5 @@ def test_long_names_are_not_truncated(programs, tmp_path) -> None:
         counters = asyncio.run(poll(port))
 
     assert [client for client, category in counters.statements if category is Category.WORK] == [app]
+    assert Category.CHECK not in {category for _, category in counters.statements}
     assert [(each.client, len(each.digest)) for each in counters.sessions] == [(app, 64)]

@@ -178,6 +178,7 @@ async def test_waiting_statement_has_a_digest_whose_history_survives_a_rollover(
     assert (waiting.client, waiting.size, waiting.age_s) == (APP_LOGIN, 1, 2)
     assert (APP_LOGIN, Category.WORK) in before.statements.keys() - after.statements.keys()
     assert (await console.query(app_queries.read_latencies, [waiting.digest]))[waiting.digest].executions == 2
+    assert Category.CHECK not in {each for _, each in (await console.query(app_queries.read_counters)).statements}
     blocked.close()
 
 
