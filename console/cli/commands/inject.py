@@ -50,7 +50,7 @@ from console.model.fault import (
     Revert,
 )
 from console.model.fault_types import FAULTS
-from console.model.injections.abort_conditions import AbortError, parse_condition
+from console.model.injections.abort_conditions import AbortCondition, AbortError, parse_condition
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import OpenError, PlatformError
 from console.session.options import Options
@@ -375,7 +375,8 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     try:
         await _require_observed(session)
         began = session.now()
-        await session.wait_until(lambda: _can_evaluate(request.abort_if, session.view()), BASELINE_TIMEOUT_S)
+        if conditions := [parse_condition(text) for text in request.abort_if]:
+            await session.wait_until(lambda: _can_evaluate(conditions, session.view()), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
         injection_ids = [injection.id for injection in injections]
         if options.speed > 1 and session.is_embedded:
@@ -397,9 +398,8 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     return print_outcome(session, injection_ids, as_json)
 
 
-def _can_evaluate(abort_conditions: Sequence[str], view: View) -> bool:
+def _can_evaluate(conditions: Sequence[AbortCondition], view: View) -> bool:
     """Return whether clients have reported enough for these conditions."""
-    conditions = [parse_condition(text) for text in abort_conditions]
     if any(condition.needs_baseline for condition in conditions):
         return bool(view.impact.baseline_ops)
     needs_clients = any(condition.metric in ("throughput", "errors", "latency") for condition in conditions)
