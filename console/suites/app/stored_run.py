@@ -187,7 +187,9 @@ def _explain_verdict(trial: FaultTrial) -> str:
         data_note = f"verify output: {trial.data.output[-1]}"
     elif trial.data.status in (DataStatus.NOT_CHECKED, DataStatus.STILL_FAILING):
         data_note = "app data was not checked"
-    return "; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control, data_note)))
+    is_label_redundant = trial.verdict is Survival.NOT_JUDGED  # The run's status already says so.
+    reason = trial.reason if is_label_redundant else f"{trial.verdict.label}: {trial.reason}"
+    return "; ".join(filter(None, (reason, trial.control, data_note)))
 
 
 def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:

@@ -23,6 +23,8 @@ async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_st
         await test.run_faults(faults, is_chosen=False)
         trials = test.build_result().trials
         assert not session.resources.actor.live
-        codes = {run.id: run.facts["exit_code"] for run in await list_runs(db)}
+        runs = await list_runs(db)
+        assert not [run.why for run in runs if run.why.startswith("inconclusive")]  # The status is shown beside it.
+        codes = {run.id: run.facts["exit_code"] for run in runs}
         assert codes == {trial.run: trial.exit_code for trial in trials if trial.run}
         return trials
