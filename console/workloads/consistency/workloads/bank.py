@@ -33,7 +33,7 @@ class BankWorkload(Workload):
     """
 
     model = Model.BANK
-    promise = "constant total"
+    promise = "constant total, and no lost transfers"
     weights = MappingProxyType({"transfer": 10, READ: 10})
     has_key_ranges = False
     needs_sql = True
