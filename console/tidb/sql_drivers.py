@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from enum import Enum
@@ -13,8 +14,9 @@ from .sql_probe import OWN_ALIAS
 MAX_ROWS = 100
 # An app that connects for each request is absent from most samples of the open connections.
 MIN_CONNECTS_FOR_SAMPLING = 10
-SAMPLES = 150
-SAMPLE_PERIOD_S = 0.01
+SAMPLES = 500
+SAMPLE_PERIOD_S = 0.002  # Its connections can last as little as 3ms.
+MAX_SAMPLING_S = 4.0  # for a slow link
 
 _CLIENTS = f"""SELECT DISTINCT MAX(IF(attr_name = '_client_name', attr_value, '')) AS {OWN_ALIAS},
 MAX(attr_name = 'program_name') FROM performance_schema.session_connect_attrs GROUP BY processlist_id LIMIT %s"""
@@ -58,7 +60,11 @@ async def list_drivers(
 
     clients = await _list_clients(session)
     if connects >= MIN_CONNECTS_FOR_SAMPLING:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + MAX_SAMPLING_S
         for _ in range(SAMPLES):
+            if clock() > deadline:
+                break
             await sleep(SAMPLE_PERIOD_S)
             clients |= await _list_clients(session)
     return {_identify_driver(name, frameworks, has_program_name=is_named) for name, is_named in clients}

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
+from unittest import mock
 
 import msgspec
 import pytest
 
 from console.tidb.sql_activity import SqlDriver
 from console.tidb.sql_drivers import MIN_CONNECTS_FOR_SAMPLING, list_drivers
+from console.tidb.sql_probe import INSPECTION_TIMEOUT_S
+from console.util.virtual_time import run_in_virtual_time
 
 DJANGO = (
     "select `version` ( ) , @@sql_mode , @@default_storage_engine , @@sql_auto_is_null , @@lower_case_table_names , "
@@ -71,6 +75,20 @@ async def test_app_that_connects_for_each_request_is_found_beside_a_pool() -> No
     session = FakeSession({"use `shop`": MIN_CONNECTS_FOR_SAMPLING}, [pool], [pool], [pool, ("mysqlnd", 0)])
 
     assert await list_drivers(session, {"shop"}, skip_sleep) == {SqlDriver.GO, SqlDriver.PHP}
+
+
+@pytest.mark.parametrize(("round_trip_s", "connected_s"), [(0.002, 0.004), (0.3, 0.25)])
+def test_sampling_finds_short_connections_and_ends_on_a_slow_link(round_trip_s: float, connected_s: float) -> None:
+    async def list_php_clients(_session) -> set:
+        await asyncio.sleep(round_trip_s)
+        return {("mysqlnd", False)} if (asyncio.get_running_loop().time() - 0.005) % 0.252 < connected_s else set()
+
+    async def sample() -> set[SqlDriver]:
+        async with asyncio.timeout(INSPECTION_TIMEOUT_S):
+            return await list_drivers(FakeSession({"use `shop`": MIN_CONNECTS_FOR_SAMPLING}), {"shop"}, asyncio.sleep)
+
+    with mock.patch("console.tidb.sql_drivers._list_clients", list_php_clients):
+        assert run_in_virtual_time(sample()) == {SqlDriver.PHP}
 
 
 async def test_statements_of_a_disconnected_app_identify_no_driver() -> None:
