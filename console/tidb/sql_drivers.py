@@ -15,7 +15,7 @@ MAX_ROWS = 100
 # An app that connects for each request is absent from most samples of the open connections.
 MIN_CONNECTS_FOR_SAMPLING = 10
 SAMPLES = 500
-SAMPLE_PERIOD_S = 0.002  # Its connections can last as little as 3ms.
+SAMPLE_PERIOD_S = 0.002  # A per-request connection can last as little as 3ms.
 MAX_SAMPLING_S = 4.0  # for a slow link
 
 _CLIENTS = f"""SELECT DISTINCT MAX(IF(attr_name = '_client_name', attr_value, '')) AS {OWN_ALIAS},

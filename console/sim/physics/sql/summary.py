@@ -16,7 +16,7 @@ _CATEGORIES = {
     "commit": r"^COMMIT",
     "control": r"^BEGIN|^ROLLBACK",
     "poll": r"information_schema\.client_errors_summary_by_user",
-    "check": r"chaos_console_check_\w",  # a database name, not the bare prefix that the console's own query contains
+    "check": r"chaos_console_check_\w",  # `\w` skips the prefix literal in the latency query
     "monitoring": r"^SHOW |chaos_console_|(?i:information_schema|performance_schema|mysql)\.",
     "work": r"^(?:INSERT|UPDATE) | FROM ",
 }
