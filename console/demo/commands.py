@@ -42,7 +42,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.session.theme_names import THEME_NAMES
 from console.settings import get_state_dir
-from console.storage.checklists import list_checklist_files, read_checklist
+from console.storage.checklists import find_recorded_checklist
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -111,8 +111,7 @@ def write_replay_tape(
     from .tape.recording import record_replay
 
     form = build_tape_format(path, size, version, theme)
-    saved = map(read_checklist, list_checklist_files(get_state_dir()))
-    result = next((each for each in saved if each.recording == record.path.name), None)
+    result = find_recorded_checklist(get_state_dir(), record.path)
     write = partial(record_replay, path, record, form, blind=blind, reveal=reveal, speed=speed, result=result)
     write_tape(path, lambda progress: write(progress=progress))
 

@@ -24,13 +24,14 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert.revert_procedure import find_worst_outcome
+from console.model.advice import Advice
 from console.model.checks import CheckStatus
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status, find_check_status
 from console.model.fault import Revert
 from console.model.injections.fault_record import FaultRecord
-from console.model.result_summary import Advice, ResultSummary
+from console.model.result_summary import ResultSummary
 from console.model.results.run_values import RunEvent
 from console.model.servers.election_advice import ElectionSettings
 from console.model.session.listed_rows import DEMO_TITLE_PREFIX
@@ -232,7 +233,7 @@ def judge_demo(session: Session, record: FaultRecord, demo_end: DemoEnd) -> Resu
         advice = Advice(why="" if sections is None else " ".join(sections.cause[:2]))
         options = "--sim --tidb 2" if session.mode is Mode.SIMULATED else "--help"
         next_step = f"Test a whole cluster: `chaos-console cluster test {options}`"
-    return ResultSummary(status=status, verdict=f"{status.label}: {reason}", advice=(advice,), next_steps=(next_step,))
+    return ResultSummary(status=status, reason=reason, advice=(advice,), next_steps=(next_step,))
 
 
 def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Path | None) -> Run:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.advice import Suggestion
 from console.model.application import Verification
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
 from console.model.impact_periods import ImpactPeriod, ImpactType
-from console.model.result_summary import Suggestion
 from console.model.servers.election_advice import (
     ElectionSettings,
     advise_on_leases,

@@ -25,6 +25,7 @@ from console.model.fault import (
     Refusal,
     Target,
     TransientRefusal,
+    UnsupportedRefusal,
 )
 from console.model.fault_types import FAULTS
 from console.model.injections.refusal_code import RefusalCode
@@ -265,7 +266,7 @@ class InjectionPlanner:
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
             reason = self._platform.missing[kind]
-            return Refusal(RefusalCode.UNAVAILABLE, f"{kind} is unavailable: {reason}")
+            return UnsupportedRefusal(RefusalCode.UNAVAILABLE, f"{kind} is unavailable: {reason}")
         return Refusal(
             RefusalCode.UNKNOWN_KIND, f"unknown fault type {kind!r}; available: {', '.join(sorted(self._kinds))}"
         )

@@ -173,7 +173,8 @@ class ApplicationState(Struct, frozen=True):
     is_paused: bool = False  # copied from the latest report
     hangs: tuple[Period, ...] = ()  # recent hung requests
     sql_rounds: tuple[SqlRound, ...] = ()  # recent rounds; empty unless the app uses SQL
-    timeouts: tuple[float, ...] = ()  # those of `failures` that got no response in time
+    error_count: int = 0  # all probes that returned an error since the app first became ready
+    timeout_count: int = 0  # those that got no response in time
 
     @property
     def has_hung_request(self) -> bool:

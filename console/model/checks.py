@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from .advice import Advice
 from .component import format_names
 from .crash import Crash
 from .exit_codes import ExitCode
@@ -15,6 +17,7 @@ from .labeled_enum import LabeledEnum
 DATA_CHECK = "data-intact"
 CRASH_CHECK = "no-crashes"
 LOCATION_CHECK = "servers-located"
+RUN_CHECK = "scenario-run"
 
 
 class CheckStatus(LabeledEnum):
@@ -29,6 +32,45 @@ class CheckStatus(LabeledEnum):
         return CheckStatus.PASS if is_met else CheckStatus.FAIL
 
 
+class Duration(Struct, frozen=True):
+    """A measured time, which gaps in the evidence may leave between two bounds."""
+
+    at_least_s: float
+    at_most_s: float | None = None  # None if its end was not observed.
+
+    @classmethod
+    def exactly(cls, seconds: float) -> Duration:
+        return cls(seconds, seconds)
+
+    @classmethod
+    def between(cls, at_least_s: float, at_most_s: float) -> Duration:
+        """Accept an infinite upper bound, which JSON cannot store."""
+        return cls(at_least_s, None if math.isinf(at_most_s) else at_most_s)
+
+    @property
+    def seconds(self) -> float:
+        """The upper bound if there is one, or else the lower bound."""
+        return self.at_least_s if self.at_most_s is None else self.at_most_s
+
+    def is_within(self, limit_s: float) -> bool:
+        return self.at_most_s is not None and self.at_most_s <= limit_s
+
+    def format(self, limit_s: float | None = None) -> str:
+        """Format whole seconds, unless rounding would hide which side of the limit they are on.
+
+        >>> Duration.exactly(12.6).format(30), Duration.exactly(30.3).format(30), Duration(60).format()
+        ('13s', '30.3s', '>60s')
+        >>> Duration(11, 12.2).format(), Duration(0).format()
+        ('≤13s', 'unknown')
+        """
+        if self.at_most_s is None and not self.at_least_s:
+            return "unknown"
+        if self.at_most_s is not None and self.at_least_s < self.at_most_s:
+            return f"≤{math.ceil(self.at_most_s)}s"
+        digits = 1 if limit_s is not None and abs(self.seconds - limit_s) < 1 else 0
+        return f"{'>' if self.at_most_s is None else ''}{self.seconds:.{digits}f}s"
+
+
 class CheckResult(Struct, frozen=True):
     """The result of one named check.
 
@@ -39,6 +81,10 @@ class CheckResult(Struct, frozen=True):
     status: CheckStatus
     explanation: str = ""  # One sentence. May be empty for a pass.
     next_step: str = ""
+    label: str = ""  # A few words for the table, such as `writes lost`, if this check decides a row.
+    measured: Duration | None = None  # The time that it compared with the objective.
+    advice: Advice | None = None  # The cause and the fix of a failure, if they are known.
+    is_final: bool = False  # It is unknown, and an immediate repeat would not settle it, or could hide an outage.
 
     @property
     def clause(self) -> str:
@@ -72,7 +118,8 @@ def check_rollback(rollback: Outcome, detail: str = "") -> CheckResult:
     if rollback is Outcome.COMPLETE:
         return CheckResult(name, CheckStatus.PASS)
     explanation = f"The revert is {rollback.value}: {detail}." if detail else f"The revert is {rollback.value}."
-    return CheckResult(name, CheckStatus.FAIL, explanation, "The fault may be active. Run `chaos-console revert`.")
+    next_step = "The fault may be active. Run `chaos-console revert`."
+    return CheckResult(name, CheckStatus.FAIL, explanation, next_step, label="not reverted")
 
 
 def check_reach(injections: Iterable[Injection]) -> list[CheckResult]:
@@ -82,7 +129,7 @@ def check_reach(injections: Iterable[Injection]) -> list[CheckResult]:
         return []
     explanation = f"Servers that are out of reach were left out: {format_names(left_out)}."
     next_step = "Test a cluster whose servers are all in one namespace, project or inventory, without PD microservices."
-    return [CheckResult(LOCATION_CHECK, CheckStatus.UNKNOWN, explanation, next_step)]
+    return [CheckResult(LOCATION_CHECK, CheckStatus.UNKNOWN, explanation, next_step, is_final=True)]
 
 
 def check_crashes(crashes: Sequence[Crash] | None) -> CheckResult:
@@ -92,5 +139,5 @@ def check_crashes(crashes: Sequence[Crash] | None) -> CheckResult:
         return CheckResult(name, CheckStatus.UNKNOWN, "The servers were not checked for crashes.")
     if crashes:
         next_step = "Save that server's log, and report the crash."
-        return CheckResult(name, CheckStatus.FAIL, f"{crashes[0].summary}.", next_step)
+        return CheckResult(name, CheckStatus.FAIL, f"{crashes[0].summary}.", next_step, label="server crashed")
     return CheckResult(name, CheckStatus.PASS)

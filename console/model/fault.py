@@ -423,6 +423,10 @@ class TransientRefusal(Refusal, frozen=True):
     """A refusal for lack of a response. Nothing was changed, and the same request may be allowed later."""
 
 
+class UnsupportedRefusal(Refusal, frozen=True):
+    """The platform has no such fault, so no setting or permission would allow it."""
+
+
 def describe_transient(result: object) -> str:
     """Return the reason of a transient refusal or an unanswered preflight, or else an empty string."""
     return result.reason if isinstance(result, TransientRefusal | UnansweredPreflight) else ""

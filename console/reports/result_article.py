@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from xml.etree.ElementTree import Element
 
+from console.model.advice import Advice
 from console.model.checks import CheckResult, CheckStatus
-from console.model.result_summary import Advice, ResultSummary
+from console.model.result_summary import ResultSummary
 from console.model.results.checklist import LIMIT_POSITION, Checklist, ChecklistRow, Facts
 from console.util.formatting import format_utc, join_words
 
@@ -25,12 +26,12 @@ def build_article(result: Checklist, *sections: Element | None, heading: str = "
     assert summary is not None
     origin = (f"{result.mode} cluster {result.project}", format_utc(result.began_wall), result.id)
     highlights = [tag("div", tag("dt", caption), tag("dd", f"{value:.1f}s")) for caption, value in result.highlights]
-    facts = (("Clients", summary.client_impact), *result.facts, ("Data", summary.data))
+    facts = (("Clients", summary.client_impact), *result.facts, ("Data", summary.describe_data()))
     return tag(
         "article",
         tag("p", " · ".join(origin), class_="origin"),
         tag(heading, result.heading),
-        build_verdict(TONES[summary.status], f"{summary.label}: {summary.reason}", build_facts(facts)),
+        build_verdict(TONES[summary.status], summary.verdict, build_facts(facts)),
         tag("dl", *highlights) if highlights else None,
         build_section("Results", _build_rows(result)),
         build_section("Checks", _build_checks(result.checks)),
@@ -75,9 +76,9 @@ def _build_rows(result: Checklist) -> Element | None:
 
 
 def _draw_bar(row: ChecklistRow, result: Checklist) -> Element | str:
-    if row.figure_s is None or not result.scale_s:
+    if row.measured is None or not result.scale_s:
         return ""
-    fill = tag("i", style=f"width:{min(1.0, row.figure_s / result.scale_s):.0%}")
+    fill = tag("i", style=f"width:{min(1.0, row.measured.seconds / result.scale_s):.0%}")
     limit = tag("b", style=f"left:{LIMIT_POSITION:.0%}") if result.limit_s else None
     return tag("div", fill, limit, class_=f"bar {TONES[row.status]}")
 
@@ -112,14 +113,14 @@ def list_advice_rows(advice: Advice) -> list[TableRow]:
 
 
 def _build_card(row: ChecklistRow) -> Element | None:
-    if row.summary is None:
+    if not row.reason:
         return None
     return tag(
         "section",
         tag("header", tag("b", row.name), build_badge(row.verdict, row.status)),
         draw_scenario_chart(row.chart, [row.chart]) if row.chart else None,
-        tag("p", row.summary.reason),
-        *(tag("small", format_code(text)) for text in (row.summary.client_impact, *row.details)),
+        tag("p", row.reason),
+        *(tag("small", format_code(text)) for text in (row.client_impact, *row.details, *row.diagnostics)),
     )
 
 

@@ -11,6 +11,7 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 from console import __version__
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
+from console.model.results.checklist import Checklist
 from console.model.results.run_behaviour import format_number
 from console.model.results.run_facts import PHASES
 from console.model.results.run_values import MeasureKey, RunEvent
@@ -22,7 +23,6 @@ from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText
 from .markup import build_element as tag
 from .result_article import build_article, build_badge, build_section, build_table, build_verdict
-from .result_history import ResultHistory, group_results
 from .results import Results, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
@@ -38,7 +38,7 @@ def build_page(results: Results) -> str:
     """Return the HTML page. An overview precedes the run details, unless the results are just one standalone run."""
     document = results.document
     if document is not None and document.is_test:
-        return build_test_page(group_results([document]), results.problem)
+        return build_test_page([document], results.problem)
     is_part_of_series = results.campaign is not None or document is not None
     is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
@@ -52,9 +52,9 @@ def build_page(results: Results) -> str:
     return _format_page(results.title, None if is_single else overview, *articles)
 
 
-def build_test_page(histories: Sequence[ResultHistory], problem: str = "") -> str:
+def build_test_page(tests: Sequence[Checklist], problem: str = "") -> str:
     """Return the HTML page of one or more cluster tests and app tests."""
-    return _format_page(TITLE, build_sign_off(histories, problem))
+    return _format_page(TITLE, build_sign_off(tests, problem))
 
 
 def _format_page(title: str, *articles: Element | None) -> str:

@@ -9,10 +9,14 @@ from xml.etree.ElementTree import Element, indent, tostring
 
 from msgspec import Struct, field
 
+from console.model.checks import choose_exit_code as choose_check_code
+from console.model.checks import merge_results
 from console.model.exit_codes import ExitCode
 from console.model.experiment import is_waived
 from console.model.results.campaign import CampaignState
-from console.model.results.checklist import Checklist
+from console.model.results.checklist import Checklist, Skip
+from console.model.results.verdict import judge
+from console.model.session.tasks import Task
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
@@ -40,7 +44,6 @@ class Results(Struct):
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
     document: Checklist | None = None  # heads the HTML page
-    suite: Element | None = None  # the JUnit suite of a test that stores no runs
     problem: str = ""  # why the command did not finish; `problem_code` is its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
@@ -86,8 +89,8 @@ def list_mandatory_gates(run: StoredRun) -> list[RunCheck]:
 def build_junit(results: Results) -> str:
     """Return the JUnit XML document. It contains a failure or error whenever the exit code is nonzero."""
     suites = [_build_run_suite(name, run) for name, run in results.runs]
-    if results.suite is not None:
-        suites.append(results.suite)
+    if results.document is not None and results.document.task is Task.CLUSTER_TEST:  # It stores no runs.
+        suites.append(_build_test_suite(results.title, results.document))
     for name, reason in results.left_out:
         suites.append(build_suite(name, [build_case(name, "verdict", tag("skipped", message=reason))]))
     if results.problem:
@@ -100,6 +103,27 @@ def build_junit(results: Results) -> str:
     root = tag("testsuites", *suites, name=results.title, **totals, time=_sum_times(suites))
     indent(root)
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{tostring(root, encoding="unicode")}\n'
+
+
+def _build_test_suite(title: str, test: Checklist) -> Element:
+    cases = []
+    for row in test.rows:
+        decisive = merge_results(row.checks)
+        impact = "" if row.figures is None else f"Clients: {row.client_impact}."
+        sentences = (row.reason, *(each.why for each in row.advice), *row.details, impact, decisive.next_step)
+        message = " ".join(filter(None, sentences))
+        outcome = build_problem(choose_check_code(decisive.status, [row.rollback]), message)
+        if row.skip in (Skip.NOT_APPLICABLE, Skip.UNREACHED):
+            outcome = tag("skipped", message=message)
+        cases.append(build_case(title, row.name, outcome, tag("system-out", message), seconds=row.duration_s or 0.0))
+
+    verdict = judge([test])
+    message = " ".join([verdict.headline, *(check.explanation for check in test.checks)])
+    cases.append(build_case(title, "verdict", build_problem(verdict.exit_code, message), tag("system-out", message)))
+    suite = build_suite(title, cases, test.began_wall)
+    notes = [f"{label}: {text}" for label, text in (("Mode", test.mode), *test.setup, *test.facts) if label and text]
+    suite.append(tag("system-out", "\n".join(notes)))
+    return suite
 
 
 def _build_run_suite(name: str, run: StoredRun) -> Element:

@@ -50,7 +50,8 @@ def build_run_result(run: StoredRun, records: Sequence[FaultRecord] = ()) -> Che
     data = next((gate["said"] for gate in gates if gate["gate"] == Gate.NO_DATA_CORRUPTION), "")
     summary = ResultSummary(
         status=status,
-        verdict=clean_line(f"{label}: {_name_levels(run.why)}", MAX_TEXT_LENGTH),
+        own_label=label,
+        reason=clean_line(_name_levels(run.why), MAX_TEXT_LENGTH),
         client_impact=clean_line(_describe_client_impact(run, records), MAX_TEXT_LENGTH),
         data=clean_line(data, MAX_TEXT_LENGTH),
         next_steps=tuple(clean_line(step, MAX_TEXT_LENGTH) for step in _list_next_steps(run, status)),

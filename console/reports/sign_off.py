@@ -10,15 +10,17 @@ from xml.etree.ElementTree import Element
 
 from console import __version__
 from console.model.checks import CheckStatus
-from console.model.result_summary import INLINE_COMMAND
 from console.model.results.checklist import Checklist
+from console.model.results.scenario_history import Attempt, ScenarioHistory, group_results, list_changes
 from console.model.results.scenario_text import describe_scenario
+from console.model.results.verdict import Verdict, judge
 from console.model.session.tasks import Task
 from console.model.view import Mode
 from console.util.formatting import format_sentence, format_utc, join_words, pluralize
 from console.util.private_text import hide_directories
 from console.util.structs import replace
 
+from .comparison import ARROW, get_task, join_cells, list_titles, list_unselected, name_group
 from .markup import build_element as tag
 from .result_article import (
     TONES,
@@ -31,7 +33,6 @@ from .result_article import (
     format_code,
     list_advice_rows,
 )
-from .result_history import ARROW, Attempt, ResultHistory, ScenarioHistory, describe_verdict, find_worst, list_setup
 from .run_plot import draw_scenario_chart
 
 TITLE = "Failover test report"
@@ -46,8 +47,8 @@ _TERMS_BY_TASK = {
         "which almost no request completes."
     ),
     Task.APP_TEST: (
-        "App lag starts once the cluster has failed over, so an app that stalls only with the cluster has none. "
-        "A stall is a time in which no request completes. A timeout is a request without a response after 10s."
+        "A stall is a time in which no request completes, whatever the cause. App lag is the part of an outage after "
+        "the cluster had failed over, and decides the verdict. A timeout is a request without a response after 10s."
     ),
 }
 _APPENDIX_NOTE = (
@@ -55,37 +56,35 @@ _APPENDIX_NOTE = (
     "with the directory on your host."
 )
 _UNSEEN_CHANGES = (
-    "The console does not see changes to an app's code or config files, or to a proxy that it does not run."
+    "The console does not see changes to an app's code or config files, or to a proxy that it does not run. Whoever "
+    "ran the test can report them."
 )
 
 
-def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Element:
+def build_sign_off(results: Sequence[Checklist], problem: str = "") -> Element:
     """Return the document. `problem` says why the command did not finish."""
-    verdict = histories[0].verdict if len(histories) == 1 else describe_verdict(histories)
-    tone = TONES[find_worst(each.status for each in histories)]
-    has_simulated = any(each.last.mode == Mode.SIMULATED for each in histories)
-    simulated_subject = "This test" if len(histories) == 1 else "A test marked as simulated"
-    untested = {name for each in histories for name in _list_untested(each)}
+    verdict = judge(results)
+    groups = group_results(results)
+    has_simulated = any(each.mode == Mode.SIMULATED for each in results)
+    skipped = {each.name for each in verdict.scenarios if each.status is None}
+    untested = skipped.union(*map(list_unselected, groups))
+    failed = [each.title for each in verdict.scenarios if each.status is CheckStatus.FAIL and not each.finding]
     caveats = (
-        f"{simulated_subject} {_SIMULATED}." if has_simulated else "",
-        *(text for each in histories for text in _summarize_history(each, is_named=len(histories) > 1)),
-        f"{pluralize(len(untested), 'scenario')} did not run in at least one test; see “Not tested”."
-        if untested
-        else "",
-        *(text for each in histories for text in each.list_caveats()),
+        has_simulated and f"{'This test' if len(groups) == 1 else 'A test marked as simulated'} {_SIMULATED}.",
+        failed and f"{join_words(failed)} failed.",
+        untested and f"{pluralize(len(untested), 'scenario')} did not run in at least one test; see “Not tested”.",
         problem and format_sentence(f"the command did not finish: {problem}"),
     )
-    overview = [(_name(each), _build_history_verdict(each)) for each in histories]
-    began = max(result.began_wall for each in histories for result in each.results)
+    overview = [(name_group(group), _build_group_verdict(judge(group))) for group in groups]
     article = tag(
         "article",
-        tag("p", f"Chaos Console {__version__} · {format_utc(began)}", class_="origin"),
+        tag("p", f"Chaos Console {__version__} · {format_utc(max(e.began_wall for e in results))}", class_="origin"),
         tag("h1", TITLE),
         tag("p", _METHOD),
-        build_verdict(tone, verdict, *(tag("p", text) for text in caveats if text)),
-        build_section("Tests", build_table((), overview, "runs")) if len(histories) > 1 else None,
-        *(part for history in histories for part in _build_history(history)),
-        *_build_appendix(histories),
+        build_verdict(TONES[verdict.status], verdict.headline, *(tag("p", str(text)) for text in caveats if text)),
+        build_section("Tests", build_table((), overview, "runs")) if len(groups) > 1 else None,
+        *(part for group in groups for part in _build_group(group)),
+        *_build_appendix(groups),
         class_="sign-off",
     )
     for element in article.iter():
@@ -94,99 +93,73 @@ def build_sign_off(histories: Sequence[ResultHistory], problem: str = "") -> Ele
     return article
 
 
-def _list_untested(history: ResultHistory) -> list[str]:
-    return [*history.unselected, *(each.name for each in history.scenarios if not each.last.status)]
+def _build_group_verdict(verdict: Verdict) -> Element:
+    return tag("span", build_badge(verdict.status.label, verdict.status), f" {verdict.reason}")
 
 
-def _summarize_history(history: ResultHistory, *, is_named: bool) -> Iterator[str]:
-    """Yield a sentence or two on what failed, what changed, and what was not repeated after that."""
-    sentences = []
-    if failed := [each.name for each in history.scenarios if each.last.status is CheckStatus.FAIL]:
-        sentences.append(f"{join_words(failed)} failed.")
-    if fixed := [each.name for each in history.scenarios if each.has_turned_to_pass]:
-        labels = list(dict.fromkeys(each.label.lower() for each in history.changes))
-        change = f"a change to the {join_words(labels)}" if labels else "a rerun with no recorded change"
-        sentences.append(f"{join_words(fixed)} failed at first, and passed after {change}.")
-    if earlier := _list_unrepeated(history):
-        sentences.append(f"{join_words(earlier)} did not run again.")
-    if sentences:
-        yield " ".join([f"{history.heading}:", *sentences] if is_named else sentences)
+def _build_group(group: Sequence[Checklist]) -> Iterator[Element | None]:
+    is_series = len(group) > 1
+    task = get_task(group)
+    scenarios = judge(group).scenarios
+    judged = [each for each in scenarios if any(attempt.row.status for attempt in each.attempts)]
+    facts = [("Objective", group[-1].objective), *group[-1].setup]
+    facts += [(f"Run {number}" if is_series else "Run", _describe_run(each)) for number, each in enumerate(group, 1)]
+    titles = list_titles(group)
+    rows: list[TableRow] = [(each.title, _build_verdicts(each), *join_cells(each, titles)) for each in judged]
+    table = build_table([title.capitalize() for title in ("scenario", "verdict", *titles)], rows, "changes")
 
-
-def _list_unrepeated(history: ResultHistory) -> list[str]:
-    return [e.name for e in history.scenarios if e.last.status and e.attempts[-1].number < len(history.results)]
-
-
-def _name(history: ResultHistory) -> str:
-    return history.heading + (" (simulated)" if history.last.mode == Mode.SIMULATED else "")
-
-
-def _build_history_verdict(history: ResultHistory) -> Element:
-    label, _, reason = history.verdict.partition(": ")
-    return tag("span", build_badge(label, history.status), f" {reason}")
-
-
-def _build_history(history: ResultHistory) -> Iterator[Element | None]:
-    is_series = len(history.results) > 1
-    facts = [*list_setup(history.last)]
-    for number, result in enumerate(history.results, 1):
-        assert result.summary is not None
-        data = "not checked" if result.summary.data.startswith("not checked") else result.summary.data
-        run = f"{format_utc(result.began_wall)}: {result.summary.verdict}. Data: {data or 'not checked'}."
-        facts.append((f"Run {number}" if is_series else "Run", run))
-    yield tag("h2", _name(history))
+    yield tag("h2", name_group(group))
     yield build_section("What was tested", build_facts(tuple(facts)))
-    yield build_section("Results", _build_results(history), tag("small", _TERMS_BY_TASK[history.task]))
-    yield build_section("What changed between the runs", _build_changes(history) if is_series else None)
-    yield from (_build_scenario(each, history) for each in history.scenarios if each.last.status)
-    unknowns = [tag("li", format_code(text)) for text in _list_unknowns(history)]
-    unselected = [(name, describe_scenario(history.task, name)) for name in history.unselected]
-    table = build_table((), unselected, "facts unselected")
+    yield build_section("Results", table, tag("small", _TERMS_BY_TASK[task]))
+    yield build_section("What changed between the runs", _build_changes(group) if is_series else None)
+    yield from (_build_scenario(each, task, is_series=is_series) for each in judged)
+
+    unknowns = [tag("li", format_code(text)) for text in _list_unknowns(scenarios, group[-1])]
+    table = build_table(
+        (), [(name, describe_scenario(task, name)) for name in list_unselected(group)], "facts unselected"
+    )
     if table is not None:
         unknowns.append(tag("li", "These scenarios were not selected:", table))
     yield build_section("Not tested or inconclusive", tag("ul", *unknowns))
 
 
-def _build_results(history: ResultHistory) -> Element | None:
-    titles = history.count_titles
-    rows: list[TableRow] = [
-        (each.name, _build_verdicts(each), *each.list_cells(titles)) for each in history.scenarios if each.last.status
-    ]
-    head = ("scenario", "verdict", history.last.figure_title, *titles)
-    return build_table([title.capitalize() for title in head], rows, "changes")
+def _describe_run(result: Checklist) -> str:
+    assert result.summary is not None
+    is_checked = any(row.data_status for row in result.rows) or not result.summary.data_label
+    data = result.summary.describe_data() if is_checked else ""
+    others = f" {format_sentence(result.describe_other_failures())}" if result.other_failures else ""
+    return f"{format_utc(result.began_wall)}: {result.summary.verdict}. Data: {data or 'not checked'}.{others}"
 
 
 def _build_verdicts(scenario: ScenarioHistory) -> Element:
-    parts = [part for _, _, row in scenario.attempts for part in (ARROW, build_badge(row.verdict, row.status))]
+    """Show each attempt's verdict. A pass that did not replace a failure is not drawn as good."""
+    parts: list[Element | str] = []
+    for _, _, row in scenario.attempts:
+        is_void = row.status is CheckStatus.PASS and scenario.next_step
+        parts += [
+            ARROW,
+            build_badge(f"{row.verdict}, not a fix" if is_void else row.verdict, None if is_void else row.status),
+        ]
     return tag("span", *parts[1:])
 
 
-def _build_changes(history: ResultHistory) -> Element:
+def _build_changes(group: Sequence[Checklist]) -> Element:
     items = [
-        tag(
-            "li",
-            tag("b", f"{each.label}, from run {each.number}: "),
-            each.after,
-            tag("small", f"Before: {each.before}"),
-        )
-        for each in history.changes
+        tag("li", tag("b", f"{label}, from run {number}: "), after, tag("small", before and f"Before: {before}"))
+        for number, label, before, after in list_changes(group)
     ]
     if items:
         return tag("div", tag("ul", *items), tag("small", _UNSEEN_CHANGES))
-    return tag("p", f"The recorded setup did not change. {_UNSEEN_CHANGES} The fixes that it advised are listed last.")
+    return tag("p", f"The recorded setup did not change. {_UNSEEN_CHANGES}")
 
 
-def _build_scenario(scenario: ScenarioHistory, history: ResultHistory) -> Element:
-    is_series = len(history.results) > 1
+def _build_scenario(scenario: ScenarioHistory, task: Task, *, is_series: bool) -> Element:
+    attempts = (_build_attempt(each, scenario, is_series=is_series) for each in scenario.attempts)
     return tag(
         "section",
-        tag("header", tag("b", scenario.name), _build_verdicts(scenario)),
-        tag("p", describe_scenario(history.task, scenario.name)),
-        tag(
-            "div",
-            *(_build_attempt(each, scenario, is_series=is_series) for each in scenario.attempts),
-            class_="attempts",
-        ),
+        tag("header", tag("b", scenario.title), _build_verdicts(scenario)),
+        tag("p", describe_scenario(task, scenario.name)),
+        tag("div", *attempts, class_="attempts"),
         class_="scenario",
     )
 
@@ -194,44 +167,39 @@ def _build_scenario(scenario: ScenarioHistory, history: ResultHistory) -> Elemen
 def _build_attempt(attempt: Attempt, scenario: ScenarioHistory, *, is_series: bool) -> Element:
     number, result, row = attempt
     charts = [each.row.chart for each in scenario.attempts if each.row.chart]
-    reasons = [] if row.summary is None else [row.summary.reason]
-    if row.status is not CheckStatus.PASS and row.summary is not None:
-        reasons += [each.why for each in row.summary.advice if each.why not in row.summary.reason]
+    causes = [] if row.status is CheckStatus.PASS else [each.why for each in row.advice]
     labeled = (("Target", row.target), (result.figure_title.capitalize(), row.figure), ("Clients", row.client_impact))
     facts = [f"{label}: {text}." for label, text in labeled if text]
-    facts += [text for text in row.details if not _is_technical(text)]
     return tag(
         "div",
-        tag("p", tag("b", f"Run {number}: {row.verdict}. " if is_series else ""), " ".join(reasons)),
-        tag("small", " ".join(filter(None, facts))),
+        tag("p", tag("b", f"Run {number}: {row.verdict}. " if is_series else ""), " ".join([row.reason, *causes])),
+        tag("small", " ".join([*facts, *row.details])),
         draw_scenario_chart(row.chart, charts, is_app=result.task is Task.APP_TEST) if row.chart else None,
     )
 
 
-def _is_technical(detail: str) -> bool:
-    return "\n" in detail or bool(INLINE_COMMAND.search(detail)) or hide_directories(detail) != detail
-
-
-def _list_unknowns(history: ResultHistory) -> Iterator[str]:
-    for scenario in history.scenarios:
-        row = scenario.last
+def _list_unknowns(scenarios: Sequence[ScenarioHistory], last: Checklist) -> Iterator[str]:
+    for scenario in scenarios:
+        row = scenario.last.row
         if row.status in (None, CheckStatus.UNKNOWN):
-            reason = "the test ended before it" if row.summary is None else row.summary.reason
-            yield f"{scenario.name} {'was inconclusive' if row.status else 'did not run'}: {reason}"
-    if earlier := _list_unrepeated(history):
+            reason = row.reason or "the test ended before it"
+            yield f"{scenario.title} {'was inconclusive' if row.status else 'did not run'}: {reason}"
+        if scenario.next_step:
+            yield f"{scenario.title} {scenario.finding}. {scenario.next_step}"
+    yield from (check.explanation for check in last.checks)
+    if earlier := [each.title for each in scenarios if each.status and each.last.result is not last]:
         yield f"Not repeated in the last run, so later changes could affect them: {join_words(earlier)}."
-    assert history.last.summary is not None
-    if history.last.summary.data.startswith("not checked"):
+    if last.task is Task.APP_TEST and not any(row.data_status for row in last.rows):
         yield "The data was not checked for lost or duplicated writes."
     yield "The results apply to this cluster and load. Other hardware, data sizes or traffic can give other times."
 
 
-def _build_appendix(histories: Sequence[ResultHistory]) -> Iterator[Element | None]:
+def _build_appendix(groups: Sequence[Sequence[Checklist]]) -> Iterator[Element | None]:
     sections = []
     shown_fixes = set[tuple[str, str]]()
-    for history in histories:
-        for number, result in enumerate(history.results, 1):
-            title = _name(history) + (f", run {number}" if len(history.results) > 1 else "")
+    for group in groups:
+        for number, result in enumerate(group, 1):
+            title = name_group(group) + (f", run {number}" if len(group) > 1 else "")
             rows = _list_advice(result, shown_fixes)
             sections.append(build_section(f"{title} ({result.id})", build_table((), rows, "facts")))
     if any(each is not None for each in sections):
@@ -251,8 +219,6 @@ def _list_advice(result: Checklist, shown_fixes: set[tuple[str, str]]) -> Iterat
             yield from list_advice_rows(advice)
         elif advice.commands:
             yield from list_advice_rows(replace(advice, fix="Apply the same config lines as above.", config=""))
-    steps = (step for step in result.summary.next_steps if "experiment compare" not in step)
-    yield from (("Next", format_code(step)) for step in steps)
+    yield from (("Next", format_code(step)) for step in result.summary.next_steps)
     for row in result.ranked_rows:
-        details = [text for text in row.details if _is_technical(text) and not text.startswith("Log: ")]
-        yield from ((row.name, tag("pre", text) if "\n" in text else format_code(text)) for text in details)
+        yield from ((row.name, tag("pre", text) if "\n" in text else format_code(text)) for text in row.diagnostics)

@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import Any
+
+from msgspec import to_builtins
 
 from console.experiments.runs.experiment import create_run_id
+from console.model.advice import Advice
 from console.model.application import Period
-from console.model.checks import CheckStatus
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactPeriod, ImpactType, measure_overlap
 from console.model.injections.fault_record import align_periods
-from console.model.result_summary import ResultSummary
-from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
+from console.model.result_summary import REVERT_STEP, ResultSummary
+from console.model.results.checklist import Checklist, ScenarioChart, Skip
+from console.model.results.scenario_history import group_results
+from console.model.results.verdict import judge
 from console.model.session.tasks import Task
 from console.model.view import Mode, View
-from console.reports.result_history import group_results
 from console.storage.checklists import list_checklist_files, read_checklist
-from console.util.formatting import pluralize
 from console.util.structs import replace
 
 from .progress import ProgressEvent
@@ -63,28 +66,51 @@ def apply_event(checklist: Checklist, event: ProgressEvent, now: float) -> Check
 
 
 def finish_checklist(checklist: Checklist, summary: ResultSummary, rollbacks: Sequence[Outcome]) -> Checklist:
-    """Add the overall result. Scenarios without a verdict are marked as skipped."""
+    """Add the overall result. Rows that have not finished are marked as unreached."""
     rows = tuple(
-        replace(row, phase="", verdict=row.verdict or "SKIP", is_unreached=not row.verdict) for row in checklist.rows
+        row if row.is_finished else replace(row, phase="", is_finished=True, skip=Skip.UNREACHED)
+        for row in checklist.rows
     )
     rollback = max(rollbacks, key=list(Outcome).index, default=Outcome.COMPLETE)
     return replace(checklist, rows=rows, summary=summary, rollback=rollback, is_stopping=False)
 
 
-def limit_rerun_to_failures(checklist: Checklist, command: str, shell: ShellOptions) -> Checklist:
-    """Make the advised command select the same scenarios as the rerun key."""
-    original = shell.format_command(command)
-    limited = replace(shell, only=checklist.list_failures() or shell.only).format_command(command)
+def finish_test(checklist: Checklist, *, data: str, data_label: str) -> Checklist:
+    """Add the verdict to a test whose rows and checks are final."""
+    verdict = judge([checklist])
+    summary = ResultSummary(status=verdict.status, reason=verdict.reason, data=data, data_label=data_label)
+    return finish_checklist(checklist, summary, [row.rollback for row in checklist.rows])
 
-    def limit(summary: ResultSummary) -> ResultSummary:
-        advice = []
-        for each in summary.advice:
-            commands = tuple(limited if text == original else text for text in each.commands)
-            advice.append(replace(each, commands=commands))
-        return replace(summary, advice=tuple(advice))
 
-    rows = tuple(replace(row, summary=row.summary and limit(row.summary)) for row in checklist.rows)
-    return replace(checklist, rows=rows, summary=checklist.summary and limit(checklist.summary))
+def add_advice(checklist: Checklist, advice: Iterable[Advice], next_steps: Iterable[str]) -> Checklist:
+    """Add what to do after a finished test."""
+    assert checklist.summary is not None
+    steps = [REVERT_STEP] if checklist.rollback is not Outcome.COMPLETE else []
+    steps += [*(check.next_step for check in checklist.checks if check.next_step), *next_steps]
+    return replace(checklist, summary=replace(checklist.summary, advice=tuple(advice), next_steps=tuple(steps)))
+
+
+def list_selection_steps(checklist: Checklist, command: str, shell: ShellOptions) -> list[str]:
+    """Return the command that leaves out the scenarios that cannot run here, if there are any."""
+    unavailable = {row.rerun_as for row in checklist.rows if row.skip is Skip.UNAVAILABLE}
+    others = dict.fromkeys(row.rerun_as for row in checklist.rows if not row.skip and row.rerun_as not in unavailable)
+    if not unavailable or not others:
+        return []
+    return [f"Or accept a smaller test: `{replace(shell, only=tuple(others)).format_command(command)}`"]
+
+
+def summarize_test(checklist: Checklist) -> dict[str, Any]:
+    """Return the `--json` keys that cluster tests and app tests share."""
+    assert checklist.summary is not None
+    return {
+        "id": checklist.id,
+        "result": checklist.summary.label,
+        "reason": checklist.summary.reason,
+        "not_tested": [row.name for row in checklist.rows if row.skip],
+        "tested": to_builtins(checklist.tested) | {"settings": dict(checklist.tested.settings)},
+        "checks": to_builtins(checklist.checks),
+        "other_failures": checklist.other_failures,
+    }
 
 
 def add_sharing_steps(checklist: Checklist, home: Path, record: str) -> Checklist:
@@ -96,17 +122,14 @@ def add_sharing_steps(checklist: Checklist, home: Path, record: str) -> Checklis
     if record:
         notes.append(("Replay", f"`chaos-console replay {shlex.quote(record)} --record test.cast`"))
     checklist = replace(checklist, recording=Path(record).name, notes=(*checklist.notes, *notes))
-    summary = checklist.summary
-    if summary is None or checklist.mode == Mode.SIMULATED:
+    if checklist.mode == Mode.SIMULATED:
         return checklist
     saved = map(read_checklist, list_checklist_files(home)[:MAX_SEARCHED_RESULTS])
     previous = next((each for each in saved if each.is_test and len(group_results([each, checklist])) == 1), None)
     if previous is None or not set(previous.list_failures()) & {row.rerun_as for row in checklist.rows}:
         return checklist
-    step = (
-        f"Compare before and after: `chaos-console experiment compare {previous.id} {checklist.id} --html report.html`"
-    )
-    return replace(checklist, summary=replace(summary, next_steps=(*summary.next_steps, step)))
+    command = f"chaos-console experiment compare {previous.id} {checklist.id} --html report.html"
+    return replace(checklist, notes=(*checklist.notes, ("Compare", f"`{command}`")))
 
 
 def capture_chart(view: View, fault: Period, baseline_ops: float | None = None) -> ScenarioChart | None:
@@ -137,17 +160,3 @@ def add_hang(chart: ScenarioChart, hang: Period, *, is_lower_bound: bool) -> Sce
     ]
     period = ImpactPeriod(ImpactType.DEGRADED, chart.source, *hang, has_hung=True, is_end_unknown=is_lower_bound)
     return replace(chart, periods=(*kept, period))
-
-
-def count_verdicts(rows: Sequence[ChecklistRow], *, passed: str, failed: str) -> str:
-    """Return a headline such as `3 of 15 scenarios failed, 1 skipped`, with the given words for the outcome."""
-    statuses = [row.status for row in rows]
-    judged = len(rows) - statuses.count(None)
-    status, outcome = (CheckStatus.FAIL, failed) if CheckStatus.FAIL in statuses else (CheckStatus.PASS, passed)
-    parts = [f"{statuses.count(status)} of {pluralize(judged, 'scenario')} {outcome}"] if status in statuses else []
-    unreached = sum(row.is_unreached or not row.verdict for row in rows)
-    skipped = (unreached, "not run") if unreached else (statuses.count(None), "skipped")
-    for count, word in ((statuses.count(CheckStatus.UNKNOWN), "inconclusive"), skipped):
-        if count:
-            parts.append(f"{count if parts else pluralize(count, 'scenario')} {word}")
-    return ", ".join(parts) or "no scenarios ran"

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
-from console.model.checks import CheckResult, CheckStatus, check_crashes, check_rollback
+from console.model.checks import RUN_CHECK, CheckResult, CheckStatus, check_crashes, check_rollback
+from console.model.fault import Refusal, UnsupportedRefusal
+from console.model.injections.refusal_code import RefusalCode
+from console.model.results.checklist import Skip
 
 from .evidence import Evidence
+
+DOCTOR_STEP = "Run `chaos-console doctor` to see what this fault requires."
+UNNAME_STEP = "Test a cluster that it applies to, or remove it from --only."
 
 
 def check_lifecycle(evidence: Evidence) -> list[CheckResult]:
@@ -14,6 +20,26 @@ def check_lifecycle(evidence: Evidence) -> list[CheckResult]:
         _check_completion(evidence),
         check_crashes(evidence.crashes),
     ]
+
+
+def check_not_run(explanation: str, next_step: str = "") -> CheckResult:
+    """Return the only check of a scenario that was skipped, or ended before it could inject its fault."""
+    return CheckResult(RUN_CHECK, CheckStatus.UNKNOWN, explanation, next_step)
+
+
+def choose_skip(refusal: Refusal) -> Skip:
+    """Return what the guard's refusal means for a scenario that the user did not name."""
+    if isinstance(refusal, UnsupportedRefusal) or refusal.code is RefusalCode.SHARED_NETWORK:
+        return Skip.NOT_APPLICABLE
+    return Skip.UNAVAILABLE if refusal.code in (RefusalCode.UNAVAILABLE, RefusalCode.NOT_HERE) else Skip.REFUSED
+
+
+def check_test_completed(stop_reason: str) -> tuple[CheckResult, ...]:
+    """Return an unknown result if the test stopped early, because it may have missed a crash or a late effect."""
+    explanation = f"The test stopped early: {stop_reason}."
+    return (
+        (CheckResult("test-completed", CheckStatus.UNKNOWN, explanation, label="stopped early"),) if stop_reason else ()
+    )
 
 
 def _check_completion(evidence: Evidence) -> CheckResult:

@@ -29,8 +29,7 @@ from .app.faults import APPLICATION_FAULTS
 from .app.series import ApplicationTest, refuse_api_v2
 from .background import DashboardLink, run_in_background
 from .checklist import apply_event, create_checklist, finish_checklist
-from .cluster.lifecycle import ClusterTest, finish_test, prepare_test
-from .cluster.results import ScenarioVerdict
+from .cluster.lifecycle import ClusterTest, prepare_test, publish_report
 from .cluster.scenarios import SCENARIOS, get_selectable_name
 from .progress import REPEATING_STEP, WARNING_STEP, ProgressEvent
 from .runner import TrialError, defer_interrupt
@@ -154,8 +153,8 @@ class TaskLauncher:
                     raise
             else:
                 return
-        judged = (ScenarioVerdict.PASS, ScenarioVerdict.FAIL)
-        finished = [] if test is None else [run for run in test.report.runs if run.verdict in judged]
+        judged = (CheckStatus.PASS, CheckStatus.FAIL)
+        finished = [] if test is None else [run for run in test.report.runs if run.status in judged]
         arguments = plan.list_arguments(selection)
         if plan.task is Task.CLUSTER_TEST:
             arguments.append("--yes")
@@ -223,7 +222,7 @@ class TaskLauncher:
         report = test.report
         if report.stop_reason and self._stop_reason:
             report.stop_reason = self._stop_reason
-        return finish_test(checklist, report, self._harness.home)[0]
+        return publish_report(checklist, report, self._harness.home)
 
     async def _run_app_test(self, only: Collection[str] | None) -> None:
         faults = [fault for fault in APPLICATION_FAULTS if only is None or fault.name in only]
@@ -255,7 +254,7 @@ class TaskLauncher:
         if error is not None:
             LOG.error("%s failed", self.checklist.task, exc_info=error)
             self._note(f"{self.checklist.task} failed: {error}", "bad")
-        summary = build_unmeasured_summary(f"INCONCLUSIVE: {error or self._stop_reason}", "Start the test again.")
+        summary = build_unmeasured_summary(str(error or self._stop_reason), "Start the test again.")
         checklist = finish_checklist(self.checklist, summary, ())
         try:
             if self._background_result is not None:  # The command has saved it.

@@ -10,10 +10,10 @@ from console.experiments.runs.harness import RunHarness
 from console.faults.lab import Lab
 from console.faults.scratch.evidence import format_up_command
 from console.faults.scratch.sql_proxy import Backend, list_server_lines
+from console.model.advice import Advice
 from console.model.component import Role, natural_sort_key
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError, load_traits
-from console.model.result_summary import Advice
 from console.model.scratch import ScratchSpec
 from console.util.structs import replace
 
@@ -45,8 +45,10 @@ class SqlProxy(Struct, frozen=True, kw_only=True):
         return "HAProxy with TCP health checks"
 
     def add_http_check(self, shell: ShellOptions) -> ShellOptions:
-        """Return the options of a rerun with HTTP checks. They differ only if the test starts its own cluster."""
-        if self.has_http_check is None or self.up_command:
+        """Return the options of a rerun with HTTP checks. They report the change if the console cannot see it."""
+        if self.has_http_check is None:
+            return shell.report_change("HTTP health checks in the proxy")
+        if self.up_command:
             return shell
         return replace(shell, test=(*shell.test, *HTTP_CHECK_OPTIONS))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
@@ -66,7 +66,7 @@ class Trial(ABC):
         self._revert_began_by_id: dict[str, float] = {}
 
     @abstractmethod
-    async def prepare(self) -> Sequence[InjectionRequest]:
+    async def prepare(self) -> Iterable[InjectionRequest]:
         """Wait for the steady state, and return the faults to run, one after another. Raises InconclusiveError."""
 
     @abstractmethod

@@ -6,6 +6,9 @@ import shlex
 
 from msgspec import Struct
 
+from console.model.results.checklist import Checklist
+from console.util.structs import replace
+
 
 class ShellOptions(Struct, frozen=True, kw_only=True):
     """Command-line words, with secrets redacted."""
@@ -15,6 +18,15 @@ class ShellOptions(Struct, frozen=True, kw_only=True):
     test: tuple[str, ...] = ()  # The remaining options, except for `--only`.
     app: tuple[str, ...] = ()  # These describe the app. They come last, because they may end with its command.
     only: tuple[str, ...] = ()  # The selected scenarios. Empty for all.
+
+    def report_change(self, change: str) -> ShellOptions:
+        """Return the options of a rerun after a fix that the console cannot see."""
+        return replace(self, test=(*self.test, "--change", change))
+
+    def select_failures(self, checklist: Checklist) -> ShellOptions:
+        """Return the options that repeat the scenarios that did not pass, in the same location."""
+        location = () if "--location" in self.test else checklist.list_rerun_location()
+        return replace(self, only=checklist.list_failures() or self.only, test=(*self.test, *location))
 
     def format_command(self, command: str) -> str:
         """Return a command such as `cluster test` with these options."""

@@ -18,7 +18,7 @@ from console.util.structs import replace
 from .app.faults import APPLICATION_FAULTS, FAULT_ESTIMATE_S, ApplicationFault
 from .cluster.lifecycle import ClusterTest
 from .cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
-from .cluster.results import DEFAULT_RTO_S, ScenarioVerdict
+from .cluster.results import DEFAULT_RTO_S
 from .cluster.scenarios import SCENARIOS, get_selectable_name
 
 DEFAULT_DEMO = "store-kill"
@@ -35,7 +35,7 @@ def plan_cluster_test(test: ClusterTest) -> TaskPlan:
     choices: dict[str, TaskChoice] = {}
     for planned in test.plan:
         name = get_selectable_name(planned.scenario.name)
-        is_skipped = planned.result is not None and planned.result.verdict is ScenarioVerdict.SKIP
+        is_skipped = planned.result is not None and planned.result.skip is not None
         choice = TaskChoice(name, describe_step(planned), planned.estimate_s / session.clock.speed, not is_skipped)
         if planned.result is not None and is_skipped:
             choice = replace(choice, description=planned.result.explanation)

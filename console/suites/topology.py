@@ -45,6 +45,19 @@ async def list_servers(harness: RunHarness) -> list[ServerRow]:
     ]
 
 
+def list_topology_settings(servers: Sequence[ServerRow]) -> dict[str, str]:
+    """Return the number, versions and zones of each role's servers, for `Tested.settings`."""
+    settings = {"host.count": str(len({server.host for server in servers}))} if servers else {}
+    for role in dict.fromkeys(server.role for server in servers):
+        members = [server for server in servers if server.role == role]
+        settings[f"{role}.count"] = str(len(members))
+        if all(server.version for server in members):
+            settings[f"{role}.version"] = ", ".join(sorted({server.version for server in members}))
+        if all(server.zone for server in members):
+            settings[f"{role}.zones"] = ", ".join(sorted(server.zone for server in members))
+    return settings
+
+
 def name_product(role: str) -> str:
     """Return the product name for a role, such as `TiKV` for `store`."""
     return _PRODUCT_BY_ROLE.get(role, role)

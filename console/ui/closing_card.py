@@ -59,12 +59,16 @@ class ClosingCard:
 
     @property
     def title(self) -> str:
-        """The summary title, with the fault count, the cluster size and whether the cluster was simulated."""
+        return f"Chaos Console: {self._subject}"
+
+    @property
+    def _subject(self) -> str:
+        """The fault count, the cluster size and whether the cluster was simulated."""
         view = self._view
         origin = "a simulated" if view.mode is Mode.SIMULATED or view.was_simulated else "a live"
         product = "TiDB" if list_components(view.cluster, Role.TIDB) else "TiKV"
         stores = pluralize(len(list_components(view.cluster, Role.STORE)), "store")
-        return f"Chaos Console: {pluralize(self._fault_count, 'fault')} on {origin} {product} cluster of {stores}"
+        return f"{pluralize(self._fault_count, 'fault')} on {origin} {product} cluster of {stores}"
 
     @property
     def _has_stall(self) -> bool:
@@ -97,18 +101,18 @@ class ClosingCard:
         """Return the verdict of a finished demo. Any other session has no criteria, so it can only fail."""
         view = self._view
         if any(check.analysis.verdict is Verdict.VIOLATED and not check.was_stale for check in self._list_checks()):
-            return ResultSummary(status=CheckStatus.FAIL, verdict="FAIL: the consistency check found a violation")
+            return ResultSummary(status=CheckStatus.FAIL, reason="the consistency check found a violation")
         if list_seen_crashes(view.cluster, view.incidents):
-            return ResultSummary(status=CheckStatus.FAIL, verdict="FAIL: a server crashed")
+            return ResultSummary(status=CheckStatus.FAIL, reason="a server crashed")
         application = view.cluster.application
         if application is not None and any(each.status is DataStatus.FAILED for each in application.verifications):
-            return ResultSummary(status=CheckStatus.FAIL, verdict="FAIL: the app's verify command failed")
+            return ResultSummary(status=CheckStatus.FAIL, reason="the app's verify command failed")
         if self._chapter is None or (result := self._chapter.result) is None:
-            return ResultSummary(status=None, verdict=f"SUMMARY: {self.title.partition(': ')[2]}")
+            return ResultSummary(status=None, own_label="SUMMARY", reason=self._subject)
         if any(check.analysis.verdict is Verdict.VIOLATED for check in self._list_checks()):
-            result = replace(result, verdict=f"{result.verdict}; the check caught the deliberate stale reads")
+            result = replace(result, reason=f"{result.reason}; the check caught the deliberate stale reads")
         advice = tuple(replace(each, why=self._hide_names(each.why)) for each in result.advice)
-        return replace(result, verdict=self._hide_names(result.verdict), advice=advice)
+        return replace(result, reason=self._hide_names(result.reason), advice=advice)
 
     def _list_highlights(self) -> tuple[tuple[str, float], ...]:
         """Return the times of a single fault, or the stalls of the faults that a demo compares."""
@@ -140,7 +144,7 @@ class ClosingCard:
         return ChecklistRow(
             name=f"{number} {title}" if self._fault_count > 1 else title,
             figure=_describe_detection(outcome),
-            columns=(("lasted", duration_text), ("PD noticed", _describe_notice(outcome, record))),
+            extra_cells=(("lasted", duration_text), ("PD noticed", _describe_notice(outcome, record))),
             clients=outcome.client_effect,
         )
 

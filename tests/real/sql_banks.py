@@ -16,7 +16,7 @@ from pathlib import Path
 import httpx
 import pymysql
 
-from console.suites.app.drivers import DRIVER_FIXES
+from console.suites.app.drivers import DRIVER_FIXES, fit_timeouts
 from console.tidb.sql_activity import SqlDriver
 from tests.support.real_cluster import STOP_GRACE_S, Server, wait_until
 
@@ -187,8 +187,8 @@ class Bank:
         self._folder = folder / self.schema
         self._port = port
         self._original_url = self.example.url.format(sql=f"127.0.0.1:{tidb.port}", schema=self.schema)
-        fix = DRIVER_FIXES[driver].timeouts if is_fixed else ""
-        self._url_suffix, self._snippet = (fix, "") if fix.startswith("?") else ("", fix)
+        fix = fit_timeouts(DRIVER_FIXES[driver], [self._original_url]).config if is_fixed else ""
+        self._url_suffix, self._snippet = (fix, "") if DRIVER_FIXES[driver].url_marker else ("", fix)
 
     def build(self) -> None:
         shutil.copytree(EXAMPLES_FOLDER / self.example.folder, self._folder)

@@ -6,97 +6,82 @@ import json
 import re
 from html import unescape
 from pathlib import Path
+from random import Random
+from xml.etree.ElementTree import fromstring
 
 import pytest
 
 from console.cli.main import run
-from console.model.checks import DATA_CHECK, CheckResult, CheckStatus
-from console.model.result_summary import Advice, ResultSummary
-from console.model.results.checklist import Checklist, ChecklistRow
+from console.model.advice import Advice
+from console.model.results.checklist import Checklist
 from console.model.results.scenario_text import SCENARIO_TEXTS
+from console.model.results.verdict import judge
 from console.model.session.tasks import Task
-from console.reports.result_history import group_results
+from console.reports import sign_off
 from console.reports.result_page import build_test_page
+from console.reports.results import Results, build_junit
 from console.settings import get_state_dir
-from console.storage.checklists import FOLDER, save_checklist
+from console.storage.checklists import FOLDER, find_checklist, save_checklist
 from console.suites.app.faults import APPLICATION_FAULTS
+from console.suites.checklist import summarize_test
 from console.suites.cluster.scenarios import SCENARIOS
 from console.util.structs import replace
-
-GAPS = "PASS WITH GAPS: 1 of 1 scenario passed"
-STATUS_BY_VERDICT = {"FAIL": CheckStatus.FAIL, "INCONCLUSIVE": CheckStatus.UNKNOWN, "PASS": CheckStatus.PASS}
+from tests.support.results import format_result
+from tests.support.saved_tests import HTTP, build_row, build_test, generate_tests
 
 
 def build_result(pause: str = "", kill: str = "", **fields) -> Checklist:
     """Return an app test with these verdicts for `tidb-pause` and `store-kill`."""
-    rows = []
-    for name, verdict in (("tidb-pause", pause), ("store-kill", kill)):
-        status = STATUS_BY_VERDICT.get(verdict)
-        summary = ResultSummary(status=status, verdict=f"{verdict}: The reason.")
-        row = ChecklistRow(name=name, verdict=verdict, status=status, summary=summary, is_unreached=verdict == "SKIP")
-        rows += [row] if verdict else []
-    worst = next((each for each in STATUS_BY_VERDICT if each in (pause, kill)), "INCONCLUSIVE")
-    summary = ResultSummary(status=STATUS_BY_VERDICT[worst], verdict=f"{worst}: the headline")
-    defaults = {"id": "a", "task": Task.APP_TEST, "project": "lab", "mode": "LIVE", "began_wall": 0, "subject": "shop"}
-    return Checklist(rows=tuple(rows), summary=summary, **defaults | fields)
+    rows = [build_row(name, verdict) for name, verdict in (("tidb-pause", pause), ("store-kill", kill)) if verdict]
+    return build_test(*rows, **{"id": "a", "task": Task.APP_TEST, "app": "shop"} | fields)
 
 
 def read_text(*results: Checklist) -> str:
-    body = build_test_page(group_results(results)).partition("<body>")[2]
+    body = build_test_page(results).partition("<body>")[2]
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", body)).split())
 
 
-@pytest.mark.parametrize(
-    ("verdicts", "label", "is_worse"),
-    [
-        pytest.param([("FAIL", "PASS"), ("PASS", "PASS")], "PASS", False, id="fixed"),
-        pytest.param([("FAIL", "PASS"), ("PASS", "FAIL")], "FAIL", True, id="the fix breaks another"),
-        pytest.param([("FAIL", ""), ("PASS", "FAIL")], "FAIL", None, id="the rerun adds a failure"),
-        pytest.param([("FAIL", ""), ("PASS", ""), ("FAIL", "")], "FAIL", True, id="fails again"),
-        pytest.param([("FAIL", "FAIL"), ("PASS", "")], "FAIL", False, id="a failure is not rerun"),
-        pytest.param([("FAIL", ""), ("", "PASS")], "FAIL", None, id="nothing in common"),
-        pytest.param([("FAIL", ""), ("SKIP", "PASS")], "FAIL", None, id="a skip does not erase a failure"),
-        pytest.param([("FAIL", ""), ("INCONCLUSIVE", "")], "INCONCLUSIVE", None, id="inconclusive rerun"),
-        pytest.param([("SKIP", "FAIL"), ("", "PASS")], "INCONCLUSIVE", False, id="never reached"),
-    ],
-)
-def test_last_verdict_of_each_scenario_stands(verdicts, label: str, is_worse: bool | None) -> None:
-    (history,) = group_results([build_result(*each) for each in verdicts])
-    assert (history.verdict.partition(":")[0], history.is_worse) == (label, is_worse)
+def check_views(tests: list[Checklist], capsys) -> None:
+    """Check that each view of the last test, and of the comparison, has the judge's verdict and the rows' figures."""
+    last = tests[-1]
+    verdict = judge([last])
+    save_checklist(get_state_dir(), last)
+    saved = find_checklist(get_state_dir(), last.id)
+    terminal = " ".join(format_result(saved, 400).split())
+    page = read_text(saved)
+    junit = fromstring(build_junit(Results("cluster test", document=saved)))
+    assert f"{verdict.status.label} {verdict.reason}" in terminal
+    assert verdict.headline in page
+    assert verdict.headline in junit.find(".//testcase[@name='verdict']/system-out").text
+    assert (junit.get("failures") == junit.get("errors") == "0") == (verdict.exit_code == 0)
+    assert "{result}: {reason}".format(**summarize_test(saved)) == verdict.headline
+    for row in (each for each in last.rows if each.figures):
+        errors = f"{row.figures.errors:,}"
+        assert re.search(rf"{row.name} {row.figure} \D*{errors} 17s", terminal)
+        assert re.search(rf"{row.name}\S* (\S+ )?{row.verdict} {row.figure} 17s {errors} ", page)
+
+    for test in tests:
+        save_checklist(get_state_dir(), test)
+    verdict = judge(tests)
+    command = ["experiment", "compare", *(each.id for each in reversed(tests)), "--fail-if-worse"]
+    assert run([*command, "--json"]) == verdict.gate_code
+    assert "{result}: {reason}".format(**json.loads(capsys.readouterr().out)) == verdict.headline
+    assert run(command) == verdict.gate_code
+    assert verdict.headline in " ".join(capsys.readouterr().out.split())
+    assert verdict.headline in read_text(*tests)
 
 
-@pytest.mark.parametrize("other", [{"mode": "SIMULATED"}, {"subject": "billing"}, {"task": Task.CLUSTER_TEST}])
-def test_pass_of_something_else_does_not_fix_a_failure(other: dict) -> None:
-    text = read_text(build_result("FAIL"), build_result("PASS", **other))
-    assert "FAIL: 1 of 2 scenarios passed, 1 failed" in text
-    assert "FAIL → PASS" not in text
+@pytest.mark.thorough
+def test_every_view_states_the_same_verdict_and_figures(capsys) -> None:
+    for seed in range(40):
+        check_views(generate_tests(Random(seed)), capsys)
 
 
-def test_weaker_rerun_does_not_fix_a_failure() -> None:
-    failed = build_result("FAIL", limit_s=10)
-    lost = replace(failed, rows=(replace(failed.rows[0], checks=(CheckResult(DATA_CHECK, CheckStatus.FAIL),)),))
-    assert "FAIL: 0 of 1 scenario passed" in read_text(lost, build_result("PASS"))
-
-    gap = replace(build_result("INCONCLUSIVE", "PASS"), summary=ResultSummary(status=CheckStatus.PASS, verdict=GAPS))
-    assert "FAIL: 1 of 2 scenarios passed" in read_text(failed, gap)
-    assert "PASS WITH GAPS: 1 of 2 scenarios passed" in read_text(gap, gap)
-
-    verdict_box = read_text(failed, build_result("PASS", limit_s=45)).partition("What was tested")[0]
-    assert "raised from 10s to 45s" in verdict_box
-
-
-def test_pair_of_different_subjects_keeps_no_earlier_pass() -> None:
-    (history,) = group_results([build_result("FAIL", "PASS"), build_result("PASS", subject="billing")], is_pair=True)
-    assert ([each.name for each in history.scenarios], "store-kill" in history.unselected) == (["tidb-pause"], True)
-    assert list(history.list_caveats()) == ["The runs tested shop, and then billing."]
-
-
-def test_result_of_an_older_version_shows_no_false_change() -> None:
-    old = build_result("FAIL", subject="", limit_s=10, setup=(("Cluster", "3 PD"),))
-    new = build_result("PASS", limit_s=10, objective="Back in 10s.", setup=(("Cluster", "lab: 3 PD"),))
-    (history,) = group_results([old, new], is_pair=True)
-    (caveat,) = history.list_caveats()
-    assert (history.changes, caveat.endswith("changes to the setup are unknown.")) == ([], True)
+@pytest.mark.thorough
+def test_view_with_its_own_verdict_is_found(monkeypatch, capsys) -> None:
+    monkeypatch.setattr(sign_off, "judge", lambda tests: judge(tests[-1:]))
+    with pytest.raises(AssertionError):
+        test_every_view_states_the_same_verdict_and_figures(capsys)
 
 
 def test_report_of_a_test_prints_a_command_that_works(tmp_path: Path, monkeypatch, capsys) -> None:
@@ -110,19 +95,19 @@ def test_report_of_a_test_prints_a_command_that_works(tmp_path: Path, monkeypatc
 
 
 def test_document_says_what_changed_and_what_is_unknown() -> None:
-    before = build_result("FAIL", "PASS", objective="Back in 10s.", setup=(("Proxy", "TCP checks"),))
+    before = build_result("FAIL", "PASS")
     advice = Advice(fix="Change the proxy.", commands=("chaos-console app test",))
     before = replace(before, summary=replace(before.summary, advice=(advice,)), facts=(("Warning", "A busy host."),))
-    text = read_text(before, build_result("PASS", objective="Back in 45s.", setup=(("Proxy", "HTTP checks"),)))
+    text = read_text(before, build_result("PASS", at=1, limit_s=45, settings=HTTP, other_failures=2))
 
     in_order = (
-        "PASS: 2 of 2 scenarios passed, 1 of them after failing at first",
-        "tidb-pause failed at first, and passed after a change to the objective and proxy.",
-        "store-kill did not run again.",
+        "PASS: 2 of 2 scenarios passed; tidb-pause failed at first, and passed after proxy.health-check changed",
+        "store-kill did not run again",
         "App test of shop",
-        "tidb-pause FAIL → PASS",
-        "Objective, from run 2: Back in 45s. Before: Back in 10s.",
-        "Proxy, from run 2: HTTP checks Before: TCP checks",
+        "2 more requests failed between scenarios",
+        "tidb-pause FAIL → PASS 60s → 3s 17s → 17s",
+        "objective, from run 2: outage of at most 45s Before: outage of at most 10s",
+        "proxy.health-check, from run 2: http Before: tcp",
         "One SQL server (TiDB) is frozen",
         "later changes could affect them: store-kill",
         "rolling-restart All servers restart",
@@ -152,19 +137,21 @@ def test_every_scenario_has_a_sentence() -> None:
 
 
 def test_compare_accepts_saved_tests(tmp_path: Path, capsys) -> None:
-    for name, verdict in (("a", "FAIL"), ("b", "PASS")):
-        result = build_result(verdict, id=name, subject=f"shop-{name}")
+    for at, (name, verdict) in enumerate((("a", "FAIL"), ("b", "PASS"))):
+        result = build_result(verdict, id=name, at=at, change=name)
         save_checklist(get_state_dir(), replace(result, rows=(replace(result.rows[0], runs=(f"run-{name}",)),)))
     page = tmp_path / "out" / "report.html"
 
     assert run(["experiment", "compare", "a", "b", "--fail-if-worse", "--html", str(page)]) == 0
     assert re.search(r"tidb-pause +FAIL → PASS", capsys.readouterr().out)
-    assert "after failing at first" in page.read_text()
-    assert run(["experiment", "compare", "run-b", "run-a", "--fail-if-worse", "--json"]) == 1
+    assert "failed at first" in page.read_text()
+    assert run(["experiment", "compare", "run-b", "run-a", "--fail-if-worse", "--json"]) == 0
     (test,) = json.loads(capsys.readouterr().out)["tests"]
-    assert [each["result"] for each in test["scenarios"][0]["attempts"]] == ["PASS", "FAIL"]
+    assert [each["result"] for each in test["scenarios"][0]["attempts"]] == ["FAIL", "PASS"]
 
     (get_state_dir() / FOLDER / "c.json").write_text("{")
     for other, message in (("c", "Restore or delete"), ("../a", "no cluster test or app test ../a")):
-        assert run(["experiment", "compare", "a", other]) == 2
+        assert run(["experiment", "compare", "a", other, "--html", str(page)]) == 2
         assert message in capsys.readouterr().err
+    assert run(["experiment", "compare", "a", "--fail-if-worse", "--html", str(page)]) == 1
+    assert "tidb-pause" in page.read_text(), "no exit code replaces the report"

@@ -106,7 +106,9 @@ async def test_no_lines_are_guessed_if_pd_lists_no_servers(status_ports: object)
 @pytest.mark.parametrize(
     ("proxy", "commands"),
     [
-        pytest.param(SqlProxy(), ["app test --live -- ./app"], id="the user's proxy"),
+        pytest.param(
+            SqlProxy(), ["app test --live --change 'HTTP health checks in the proxy' -- ./app"], id="the user's proxy"
+        ),
         pytest.param(
             SqlProxy(has_http_check=False),
             ["app test --live --set proxy.health-check=http -- ./app"],

@@ -40,7 +40,7 @@ STEP_KEYS = "step what targets undo said outcome refused"
             ("FAIL", "only after the revert", "COMPLETE"),
             ["failure"],
         ),
-        ("sim:healthy", "store-kill", ExitCode.ROLLBACK, "INCONCLUSIVE", ("ERROR", "not judged", "FAILED"), ["error"]),
+        ("sim:healthy", "store-kill", ExitCode.ROLLBACK, "FAIL", ("ERROR", "not judged", "FAILED"), ["error"]),
         ("sim:healthy", "tidb-kill", ExitCode.REFUSED, "INCONCLUSIVE", ("SKIP", "not played", "COMPLETE"), ["skipped"]),
     ],
     ids=["app survives", "app without a PD timeout hangs", "revert fails", "cluster has no TiDB to kill"],

@@ -12,7 +12,6 @@ import pytest
 
 from console.cli.commands import cluster
 from console.cli.main import run
-from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.results.checklist import ChecklistRow
 from console.model.session.tasks import Task
@@ -20,6 +19,7 @@ from console.suites.checklist import apply_event, create_checklist
 from console.suites.cluster.trial import ScenarioTrial
 from console.suites.progress import Phase, ProgressEvent
 from console.suites.series import Series
+from tests.support.saved_tests import build_row
 
 from .virtual_commands import crash_server
 
@@ -73,7 +73,7 @@ def test_remaining_time_follows_the_finished_scenarios() -> None:
     assert checklist.describe_progress(now=0) == "0/3 · ~3min left"
 
     checklist = apply_event(checklist, ProgressEvent("a", Phase.PREPARE), now=0)
-    finished = update_rows(ChecklistRow(name="a", verdict="PASS", status=CheckStatus.PASS))
+    finished = update_rows(build_row("a", "PASS"))
     checklist = apply_event(apply_event(checklist, finished, now=180), finished, now=999)
     assert checklist.describe_progress(now=180) == "1/3 · ~6min left"
 

@@ -27,7 +27,6 @@ from console.session.live import Session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.suites.cluster.lifecycle import prepare_test
-from console.suites.cluster.results import OverallVerdict
 from console.suites.cluster.scenarios import SCENARIOS
 from console.suites.runner import TrialError
 from console.suites.shell_options import ShellOptions
@@ -101,7 +100,7 @@ def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
         fail(lab.pd_queries, "read_placement", TIMEOUT)  # The data check reads it first.
         fail(GuardInputReader, "_look_up_selector", TIMEOUT)
         await test.run(Mock())
-        assert test.report.verdict is OverallVerdict.PASS
+        assert [each.verdict for each in test.report.scenarios] == ["PASS"]
 
     assert [each.removeprefix("waiting for ").partition(":")[0] for each in run(scenario, tidb=2)] == [
         "PD", "the safety checks", "PD", "the cluster", "TiDB", "the workload to start", "request metrics",

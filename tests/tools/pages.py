@@ -161,8 +161,9 @@ def build_reverts_page() -> str:
 
 DRIVERS_INTRODUCTION = f"""
 These {READ_TIMEOUT_S}s timeouts end a hang, but outlast a store failover. Raise them if a query takes longer.
-If your URL already has parameters, replace `?` with `&`. Each row is [tested](../findings.md#sql-connection-pools) with
-an [example](../examples/README.md#sql-banks).
+URL parameters go after `?`, or after `&` if the URL already has some. If the URL is in your app's command, the test
+prints the right separator, and a rerun command with the new URL. Each row is
+[tested](../findings.md#sql-connection-pools) with an [example](../examples/README.md#sql-banks).
 
 | Driver | Timeouts | Where | Migrations |
 | --- | --- | --- | --- |"""

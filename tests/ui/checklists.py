@@ -1,6 +1,7 @@
 """Task plans and test checklists for UI tests."""
 
-from console.model.checks import CheckStatus
+from console.model.advice import Advice
+from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
@@ -15,7 +16,7 @@ CHOICES = (
 PLANS = {task: TaskPlan(task=task, choices=CHOICES, options=("--tiup", "my lab")) for task in Task}
 FAILURE = ResultSummary(
     status=CheckStatus.FAIL,
-    verdict="FAIL: Requests hung until the revert.",
+    reason="Requests hung until the revert.",
     client_impact="outage 40s",
     data="no write lost",
     next_steps=("Enable HTTP health checks.",),
@@ -29,14 +30,22 @@ CHART = ScenarioChart(
     marks=((STALL.began, "fault"),),
 )
 PASSED_ROW = ChecklistRow(
-    name="store-kill", estimate_s=60, figure="12s", verdict="PASS", status=CheckStatus.PASS, rerun_as="store-kill"
+    name="store-kill",
+    estimate_s=60,
+    figure="12s",
+    is_finished=True,
+    checks=(CheckResult("failover-within-rto", CheckStatus.PASS),),
+    rerun_as="store-kill",
 )
 FAILED_ROW = ChecklistRow(
     name="tidb-pause",
     figure="40s",
-    verdict="FAIL",
-    status=CheckStatus.FAIL,
-    summary=FAILURE,
+    is_finished=True,
+    checks=(CheckResult("no-hung-requests", CheckStatus.FAIL),),
+    reason=FAILURE.reason,
+    client_impact=FAILURE.client_impact,
+    data=FAILURE.data,
+    advice=(Advice(fix=FAILURE.next_steps[0]),),
     chart=CHART,
     rerun_as="tidb-pause",
 )
@@ -48,4 +57,4 @@ RUNNING = Checklist(
     began_wall=1.8e9,
     rows=(PASSED_ROW, ChecklistRow(name="tidb-pause", estimate_s=120, phase="measuring")),
 )
-FAILED = replace(RUNNING, rows=(PASSED_ROW, FAILED_ROW), summary=replace(FAILURE, verdict="FAIL: 1 passed, 1 failed"))
+FAILED = replace(RUNNING, rows=(PASSED_ROW, FAILED_ROW), summary=replace(FAILURE, reason="1 passed, 1 failed"))

@@ -112,7 +112,7 @@ def build_ended_experiment() -> View:
             checks=(CheckResult("recovery < 120s", CheckStatus.FAIL, "130s"),),
             summary=ResultSummary(
                 status=CheckStatus.FAIL,
-                verdict="FAIL: recovery < 120s failed: 130s",
+                reason="recovery < 120s failed: 130s",
                 client_impact="kill tikv1: clients stalled 12s",
                 data="not checked",
                 next_steps=("find what delays recovery after the revert",),

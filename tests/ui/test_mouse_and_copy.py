@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from console.model.advice import Advice
 from console.model.checks import CheckStatus
-from console.model.result_summary import Advice, ResultSummary
+from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist
 from console.model.session.tasks import Task
 from console.ui.clipboard import deliver_copy
@@ -62,7 +63,7 @@ async def test_diagnosis_can_be_copied() -> None:
 )
 async def test_wrapped_fix_is_copied_as_it_must_be_pasted(first: str, last: str, copied: str) -> None:
     advice = (Advice(fix="A.", config=f"option httpchk\n{SERVER_LINE}"), Advice(config=CODE, commands=(COMMAND,)))
-    summary = ResultSummary(status=CheckStatus.FAIL, verdict="FAIL: it hung", advice=advice)
+    summary = ResultSummary(status=CheckStatus.FAIL, reason="it hung", advice=advice)
     async with open_app(size=(80, 24)) as ui:
         ui.app.show_results(Checklist(id="a", task=Task.APP_TEST, project="", mode="", began_wall=0, summary=summary))
         await ui.wait_until_idle()

@@ -30,7 +30,13 @@ from console.cli.options.application_options import (
 from console.cli.options.option_groups import ClusterArgs, group_options
 from console.cli.options.scratch import LabArgs, apply_to_simulator, lab_options, open_own_lab
 from console.cli.output.help_text import CommandGroup
-from console.cli.output.result_output import collect_results, print_result, publish_if_aborted, result_options
+from console.cli.output.result_output import (
+    change_option,
+    collect_results,
+    print_result,
+    publish_if_aborted,
+    result_options,
+)
 from console.cli.output.standard_streams import set_exit_code
 from console.cli.run_harness import require_harness
 from console.cli.task_launcher import build_shell_options
@@ -38,7 +44,10 @@ from console.faults.api_version import requests_api_v2
 from console.faults.safety.guard import describe_disarmed
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
+from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
+from console.model.results.checklist import Checklist
+from console.model.results.verdict import judge
 from console.model.scratch import ScratchSpec
 from console.model.session.tasks import Task
 from console.reports.results import Results
@@ -47,7 +56,6 @@ from console.storage import Database, StorageError
 from console.storage.runs import find_run
 from console.suites.app.faults import API_V2_REFUSAL, APPLICATION_FAULTS, ApplicationFault
 from console.suites.app.report import ApplicationResult, to_data
-from console.suites.app.result import FaultTrial
 from console.util.structs import replace
 from console.workloads.app.interface import asks_for_sql
 
@@ -57,6 +65,7 @@ DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
     only: Sequence[str]
+    change: str
     as_json: bool
 
 
@@ -70,6 +79,7 @@ def app() -> None:
 @click.option(
     "--only", multiple=True, metavar="FAULT[,FAULT]", help=f"Run only these faults: {', '.join(_FAULT_NAMES)}."
 )
+@change_option
 @lab_options
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
@@ -135,24 +145,26 @@ def _test_and_print(
     kept: list[ApplicationResult] = []
 
     def publish_partial(exit_code: int) -> None:
-        if kept:
-            _print_result(replace(kept[0], interrupt_code=exit_code), results, args)
+        if kept and results.document is not None:
+            _print_result(kept[0], results, args, exit_code)
 
     with publish_if_aborted(publish_partial):
-        test = _run_test(
-            options, lab, faults, results, cluster_args, is_chosen=bool(args.only), keep_result=kept.append
-        )
+        test = _run_test(options, lab, faults, results, cluster_args, args=args, keep_result=kept.append)
         run_async(test, in_virtual_time=options.can_use_virtual_time)
     return _print_result(kept[0], results, args)
 
 
-def _print_result(result: ApplicationResult, results: Results, args: _TestArgs) -> int:
-    set_exit_code(result.exit_code)
+def _print_result(result: ApplicationResult, results: Results, args: _TestArgs, abort_code: int | None = None) -> int:
+    assert results.document is not None
+    exit_code: int = judge([results.document]).exit_code
+    if abort_code is not None and exit_code != ExitCode.ROLLBACK:
+        exit_code = abort_code
+    set_exit_code(exit_code)
     if args.as_json:
-        emit_json(to_data(result, "" if results.document is None else results.document.id))
-    elif results.document is not None:
+        emit_json(to_data(result, results.document, exit_code))
+    else:
         print_result(results.document)
-    return result.exit_code
+    return exit_code
 
 
 def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
@@ -201,7 +213,7 @@ async def _run_test(
     results: Results,
     cluster_args: ClusterArgs,
     *,
-    is_chosen: bool,
+    args: _TestArgs,
     keep_result: Callable[[ApplicationResult], None],
 ) -> None:
     """Run the test, in a new scratch lab if `lab` is set. Raises CommandError.
@@ -229,23 +241,23 @@ async def _run_test(
         if lab is not None:
             lab_words = list_cluster_options(harness, await harness.find_scratch())
             shell = replace(shell, cluster=tuple(shlex.split(" ".join(lab_words))))
-        shell = replace(shell, only=tuple(fault.name for fault in faults) if is_chosen else ())
+        shell = replace(shell, only=tuple(fault.name for fault in faults) if args.only else ())
         checklist = create_checklist(Task.APP_TEST, session.project, session.mode, session.clock.speed)
         display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
-        test = ApplicationTest(harness, display.handle_event)
+        test = ApplicationTest(harness, display.handle_event, args.change)
         try:
             await refuse_api_v2(harness.actor.lab)
             await test.prepare()
             try:
                 with display.show(), display.share_view(session.view):
-                    await test.run_faults(faults, is_chosen=is_chosen)
+                    await test.run_faults(faults, is_chosen=bool(args.only))
             finally:
                 result = test.build_result()
                 keep_result(result)
                 finished = add_result(display.checklist, result, shell)
                 results.document = add_sharing_steps(finished, options.home, result.view.record_path)
                 store_checklist(results.document, options.home)
-                await _add_trials(results, harness.db, result.trials)
+                await _add_runs(results, harness.db, results.document)
         except TrialError as error:
             raise CommandError(str(error), error.code) from error
         except NotReadyError as error:
@@ -256,16 +268,13 @@ async def _run_test(
             raise CommandError(f"failed to save the test: {error}", ExitCode.NOT_RUN) from error
 
 
-async def _add_trials(results: Results, db: Database, trials: Sequence[FaultTrial]) -> None:
-    for trial in trials:
-        if trial.run and (stored_run := await find_run(db, trial.run)):
-            results.add_run(stored_run, trial.fault)
+async def _add_runs(results: Results, db: Database, test: Checklist) -> None:
+    """Add each fault's stored run for JUnit. If a fault without one keeps the test from passing, that is an error."""
+    for row in test.rows:
+        if row.runs and (stored_run := await find_run(db, row.runs[0])):
+            results.add_run(stored_run, row.name)
         else:
-            _add_skipped_trial(results, trial)
-
-
-def _add_skipped_trial(results: Results, trial: FaultTrial) -> None:
-    results.left_out.append((trial.fault, trial.reason))
-    if trial.exit_code != ExitCode.OK:
-        results.problem = f"{trial.fault}: {trial.reason}"
-        results.problem_code = trial.exit_code
+            results.left_out.append((row.name, row.reason))
+    verdict = judge([test])
+    if verdict.status is CheckStatus.UNKNOWN and not any(row.runs and not row.is_settled for row in test.rows):
+        results.problem, results.problem_code = verdict.reason, verdict.exit_code

@@ -33,20 +33,27 @@ from console.cli.options.scratch import LabArgs, apply_to_simulator
 from console.cli.output.cluster_result import format_plan, plan_to_data, to_data
 from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.cli.output.live_checklist import LiveChecklist, store_checklist
-from console.cli.output.result_output import collect_results, print_result, publish_if_aborted, result_options
+from console.cli.output.result_output import (
+    change_option,
+    collect_results,
+    print_result,
+    publish_if_aborted,
+    result_options,
+)
 from console.cli.run_harness import require_harness
 from console.cli.task_launcher import build_shell_options
 from console.experiments.runs.harness import RunHarness
+from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
+from console.model.results.verdict import judge
 from console.model.scratch import SETTING_FORM
 from console.model.session.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
 from console.suites.background import DASHBOARD_LINK
 from console.suites.checklist import add_sharing_steps, create_checklist
-from console.suites.cluster.junit import build_cluster_suite
-from console.suites.cluster.lifecycle import ClusterTest, finish_test, prepare_test
-from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
+from console.suites.cluster.lifecycle import ClusterTest, prepare_test, publish_report
+from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport
 from console.suites.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
 from console.suites.runner import TrialError
 from console.util.pending_input import discard_pending_input
@@ -72,6 +79,7 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     rto_s: float
     client_timeout_s: float | None
     repeat: int
+    change: str
     load_command: str | None
     is_raw: bool
     settings: tuple[str, ...]
@@ -109,6 +117,7 @@ def cluster() -> None:
     help="Assume that your SQL clients have this read timeout. Default: none, like common drivers.",
 )
 @click.option("--repeat", type=WholeNumber(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts.")
+@change_option
 @load_option
 @raw_option
 @click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="Config value of the simulated cluster.")
@@ -200,6 +209,7 @@ async def _prepare(
             client_timeout_s=args.client_timeout_s,
             location=args.location,
             repeats=args.repeat,
+            change=args.change,
             shell=replace(shell, test=(*shell.test, *_list_test_options(args)), only=only),
         )
     except TrialError as error:
@@ -215,7 +225,7 @@ async def _print_plan(options: Options, prepare: _Planner, args: _TestArgs) -> i
         click.echo(format_plan(test.report, test.plan, args.repeat, options))
         if command := test.plan[0].scenario.command:  # A pipe may be a CI log.
             click.echo(f"\nCommand: {shlex.join(command.words) if sys.stdout.isatty() else command.redacted}")
-    has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in test.plan)
+    has_failure = any(each.result and each.result.status is CheckStatus.FAIL for each in test.plan)
     if test.problem:
         raise CommandError(test.problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
     return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
@@ -225,23 +235,21 @@ def _test(results: Results, options: Options, prepare: _Planner, args: _TestArgs
     """Run the test. Once it has started, the result is printed however it ends."""
     started: list[tuple[ClusterReport, LiveChecklist]] = []
 
-    def publish(exit_code: int) -> int:
-        for report, display in started:
-            finished, page = finish_test(display.checklist, report, options.home)
-            results.document = add_sharing_steps(finished, options.home, report.record)
-            results.suite = build_cluster_suite(results.title, report)
-            store_checklist(results.document, options.home)
-            if args.as_json:
-                emit_json({"id": finished.id, **to_data(report, page, exit_code)})
-            else:
-                print_result(results.document)
+    def publish(abort_code: int | None = None) -> int:
+        report, display = started[0]
+        result = add_sharing_steps(publish_report(display.checklist, report, options.home), options.home, report.record)
+        results.document = result
+        store_checklist(result, options.home)
+        exit_code = judge([result]).exit_code if abort_code is None else abort_code
+        if args.as_json:
+            emit_json(to_data(report, result, exit_code))
+        else:
+            print_result(result)
         return exit_code
 
-    with publish_if_aborted(publish):
-        report = run_async(
-            _run_test(options, prepare, args, started.append), in_virtual_time=options.can_use_virtual_time
-        )
-    return publish(report.exit_code)
+    with publish_if_aborted(lambda code: started and publish(code)):
+        run_async(_run_test(options, prepare, args, started.append), in_virtual_time=options.can_use_virtual_time)
+    return publish()
 
 
 async def _run_test(
@@ -249,7 +257,7 @@ async def _run_test(
     prepare: _Planner,
     args: _TestArgs,
     note_start: Callable[[tuple[ClusterReport, LiveChecklist]], None],
-) -> ClusterReport:
+) -> None:
     async with run_session(options, "test finished") as session:
         test = await prepare(require_harness(session, options.home))
         click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
@@ -277,7 +285,6 @@ async def _run_test(
                 await test.run(display.handle_event)
         except TrialError as error:
             raise CommandError(str(error), error.code) from error
-    return test.report
 
 
 def _choose_confirmation(args: _TestArgs, *, sim: bool | None) -> str:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from msgspec import to_builtins
 
+from console.model.checks import CheckStatus
+from console.model.results.checklist import Checklist
 from console.session.options import Options
+from console.suites.checklist import summarize_test
 from console.suites.cluster.plan import PlannedScenario
 from console.suites.cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
 from console.suites.cluster.results import (
@@ -23,6 +25,7 @@ from .wrapped_text import wrap_text
 
 LABEL_WIDTH = 10
 NAME_WIDTH = 21
+_DATA_STATUS_NAMES = {CheckStatus.PASS: "intact", CheckStatus.FAIL: "violated", CheckStatus.UNKNOWN: "not-checked"}
 
 
 def _estimate_s(plan: Sequence[PlannedScenario], repeats: int) -> float:
@@ -75,12 +78,12 @@ def _planned_to_data(planned: PlannedScenario) -> dict[str, Any]:
         "role": describe_role(planned.scenario),
         "target": target.title if target else None,
         "servers": list(target.servers) if target else [],
-        "result": result.verdict.value if result else None,
+        "result": result.verdict if result else None,
         "explanation": result.explanation if result else None,
     }
 
 
-def to_data(report: ClusterReport, page: Path | None, exit_code: int) -> dict[str, Any]:
+def to_data(report: ClusterReport, document: Checklist, exit_code: int) -> dict[str, Any]:
     """Return the object that `--json` prints."""
     scenarios = []
     for worst_run in report.scenarios:
@@ -88,10 +91,10 @@ def to_data(report: ClusterReport, page: Path | None, exit_code: int) -> dict[st
         scenarios.append({"name": worst_run.name, **_run_to_data(worst_run), "runs": runs})
     return {
         **_describe_test(report),
-        "result": report.verdict.value,
+        **summarize_test(document),
         "stopped": report.stop_reason or None,
         "scenarios": scenarios,
-        "report": None if page is None else str(page),
+        "report": document.page or None,
         "record": report.record or None,
         "exit_code": exit_code,
     }
@@ -99,13 +102,18 @@ def to_data(report: ClusterReport, page: Path | None, exit_code: int) -> dict[st
 
 def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
     return {
-        "result": run.verdict.value,
+        "result": run.verdict,
         "explanation": run.explanation,
-        "next_step": run.next_step or None,
+        "next_step": run.decisive.next_step or None,
         "target": run.target or None,
+        "location": run.location or None,
         "servers": list(run.servers),
         "impact": None if run.measurement is None else _measurement_to_data(run.measurement),
-        "data": {"status": run.data.verdict.value, "detail": run.data.detail, "operations": run.data.operations},
+        "data": {
+            "status": _DATA_STATUS_NAMES[run.data.status],
+            "detail": run.data.detail,
+            "operations": run.data.operations,
+        },
         "rollback": run.rollback.value,
         "checks": to_builtins(run.checks),
         "conditions": to_builtins(run.conditions),
@@ -133,6 +141,7 @@ def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
         "longest_wait_s": _round_optional(measurement.longest_wait_s),
         "capacity": round(measurement.capacity, 2),
         "errors": measurement.errors,
+        "all_errors": measurement.all_errors,
         "errors_by_code": dict(measurement.error_codes),
         "rejoin": measurement.rejoin or None,
     }

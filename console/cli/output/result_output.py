@@ -13,10 +13,11 @@ import click
 
 from console.cli.common import CommandError, build_not_found_failure, load_config_file
 from console.cli.options.option_groups import Callback
-from console.cli.options.option_types import UserPath
+from console.cli.options.option_types import FREE_TEXT, UserPath
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import AlertRoute
+from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets
 
 from .standard_streams import get_exit_decision
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from console.reports.results import Results
     from console.session.options import Options
 
+MAX_CHANGE_LENGTH = 200
 UNFINISHED = "the command has not finished: it is still running or was killed"
 
 
@@ -35,6 +37,18 @@ def result_options[F: Callable[..., object]](command: F) -> F:
     file = UserPath(dir_okay=False, path_type=Path)
     click.option("--html", type=file, help="Also write an HTML report: verdict, chart, timeline.")(command)
     return click.option("--junit", type=file, help="Also write the result as JUnit XML, for CI.")(command)
+
+
+def change_option[F: Callable[..., object]](command: F) -> F:
+    """Add `--change`, which a comparison accepts as the fix of an earlier failure."""
+    return click.option(
+        "--change",
+        default="",
+        metavar="TEXT",
+        type=FREE_TEXT,
+        callback=lambda _context, _option, text: clean_line(text, MAX_CHANGE_LENGTH).strip(),
+        help="Record a fix that the console cannot see, such as new code, for `experiment compare`.",
+    )(command)
 
 
 def pass_results(title_argument: str) -> Callable[[Callable[..., Any]], Callback]:

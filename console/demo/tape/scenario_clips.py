@@ -50,7 +50,7 @@ def iterate_clips(session: ReplaySession, result: Checklist, speed: float) -> It
         for step in range(1, math.ceil((ended - began) / step_s)):
             yield build_view(began + step * step_s, chapter), FRAME_PERIOD_S
         rows[row.name] = row
-        verdict = row.verdict if row.summary is None else row.summary.verdict
+        verdict = row.summarize().verdict
         view = build_view(ended, replace(chapter, caption=verdict, has_failed=row.status is CheckStatus.FAIL))
         yield view, CAPTION_S
     yield replace(view, chapter=None, checklist=result), RESULT_S
@@ -64,4 +64,4 @@ def _hide_paths(result: Checklist) -> Checklist:
             return [hide(each) for each in value]
         return hide_directories(value) if isinstance(value, str) else value
 
-    return msgspec.convert(hide(msgspec.to_builtins(replace(result, notes=()))), Checklist)
+    return msgspec.convert(hide(msgspec.to_builtins(replace(result, notes=(), page=""))), Checklist)

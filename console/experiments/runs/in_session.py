@@ -119,8 +119,8 @@ class LibraryExperiments:
             stored_run = await find_run(harness.db, run.id)
         except (StorageError, OSError) as error:
             reason = f"failed to save the run: {error}"
-            verdict = clean_line(f"INCONCLUSIVE: {reason}", 400)
-            summary = build_unmeasured_summary(verdict, "Check the data directory with `chaos-console doctor`.")
+            next_step = "Check the data directory with `chaos-console doctor`."
+            summary = build_unmeasured_summary(clean_line(reason, 400), next_step)
             result = Checklist(
                 id="", task=None, project=harness.project, mode=harness.mode, began_wall=0.0, summary=summary
             )

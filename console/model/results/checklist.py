@@ -1,21 +1,26 @@
 """The result document, which tests, tuning, demos and experiments all produce.
 
 `ui/results/result_lines.py` draws it for the dashboard and the terminal, and `reports/result_article.py` as HTML.
-Finished checklists are stored as JSON, so a new field needs a default, and existing fields keep their names.
+Finished checklists are stored as JSON, so a new field needs a default, and existing fields keep their names. Text
+fields are for display only: `verdict.py` and every view decide from the typed fields.
 """
 
 from __future__ import annotations
 
-from msgspec import Struct, field
+from msgspec import Struct
 
-from console.model.checks import CheckResult, CheckStatus
+from console.model.advice import Advice
+from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, Duration, merge_results
 from console.model.cluster import TrafficSample
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactPeriod, Source
+from console.model.labeled_enum import LabeledEnum
 from console.model.result_summary import ResultSummary
 from console.model.session.tasks import Task, TaskPlan, format_estimate, is_simulator_only
+from console.util.formatting import pluralize
 
 MIN_REMAINING_SHARE = 0.1  # A scenario that overruns its estimate still needs some time.
+SCRATCH_LAB = "a scratch lab"
 LIMIT_POSITION = 0.8  # On a row's bar, as a fraction of its length.
 Facts = tuple[tuple[str, str], ...]  # Each is a label and a text.
 
@@ -41,28 +46,78 @@ class ScenarioChart(Struct, frozen=True, kw_only=True):
         ]
 
 
+class Skip(LabeledEnum):
+    """Why a scenario was not run. Only one that is not applicable lets a test pass."""
+
+    NOT_APPLICABLE = "not-applicable", "not applicable"  # It cannot apply to this cluster, and was not named.
+    UNAVAILABLE = "unavailable", "cannot run"  # It was named, or it applies but lacks a requirement, such as root.
+    REFUSED = "refused"
+    UNREACHED = "unreached", "not run"  # The test stopped before it.
+
+
+class ClientFigures(Struct, frozen=True, kw_only=True):
+    """What clients experienced from an injection until the end of its scenario."""
+
+    stall: Duration  # The longest one.
+    errors: int
+    timeouts: int | None = None  # None if the client counts them as errors.
+    is_count_partial: bool = False  # The client was down or unobserved for a time, so more requests may have failed.
+
+    def format_errors(self) -> str:
+        if not self.is_count_partial:
+            return f"{self.errors:,}"
+        return f"≥{self.errors:,}" if self.errors else "unknown"
+
+    def list_cells(self) -> Facts:
+        timeouts = () if self.timeouts is None else (("timeouts", f"{self.timeouts:,}"),)
+        stall = "none" if self.stall.at_most_s == 0 else self.stall.format()
+        return ("errors", self.format_errors()), *timeouts, ("stall", stall)
+
+
 class ChecklistRow(Struct, frozen=True, kw_only=True):
-    """One scenario. It is pending until it has a phase or a verdict."""
+    """One scenario. Its checks decide its status."""
 
     name: str
     estimate_s: float = 0.0
     phase: str = ""  # Set only while it is running.
     began: float | None = None
     duration_s: float | None = None  # Set once it has run.
-    figure: str = field(default="", name="outage")  # The measurement that decided the verdict, such as `>60s`.
-    figure_s: float | None = None  # The length of its bar.
-    clients: str = ""  # The client impact in a few words, or the reason for a verdict that has no figure.
-    columns: Facts = ()  # Further cells, which are shown if there is room.
+    is_finished: bool = False
+    skip: Skip | None = None
     checks: tuple[CheckResult, ...] = ()
-    runs: tuple[str, ...] = ()  # The IDs of the stored runs that it summarizes.
-    verdict: str = ""
-    status: CheckStatus | None = None  # None if it has not finished, or was skipped.
+    rollback: Outcome = Outcome.COMPLETE
     target: str = ""
-    summary: ResultSummary | None = None
-    details: tuple[str, ...] = ()
-    chart: ScenarioChart | None = None
-    is_unreached: bool = False  # The test stopped before it.
+    location: str = ""  # The host or zone that it took down, as `--location` names it.
+    command_id: str = ""  # Tells maintenance commands apart without revealing their arguments.
     rerun_as: str = ""  # Its `--only` name. Empty if it cannot be selected.
+    runs: tuple[str, ...] = ()  # The IDs of the stored runs that it summarizes.
+    measured: Duration | None = None  # The time that decided the verdict.
+    figures: ClientFigures | None = None  # None if clients were not measured.
+    chart: ScenarioChart | None = None
+
+    figure: str = ""  # `measured` as the table shows it, such as `>60s`.
+    clients: str = ""  # The client impact in a few words, or the reason for a verdict that has no figure.
+    extra_cells: Facts = ()
+    reason: str = ""
+    client_impact: str = ""  # Everything that clients experienced. `clients` has only the worst of it.
+    data: str = ""
+    advice: tuple[Advice, ...] = ()
+    details: tuple[str, ...] = ()
+    diagnostics: tuple[str, ...] = ()  # Output and commands, which only an operator needs.
+
+    @property
+    def status(self) -> CheckStatus | None:
+        """The status of its worst check, or None if it was not judged."""
+        return merge_results(self.checks).status if self.checks and self.skip is None else None
+
+    @property
+    def verdict(self) -> str:
+        """The label of its result, or an empty string until it has finished."""
+        if self.rollback is not Outcome.COMPLETE:
+            return f"REVERT {self.rollback.value}"
+        if self.status is not None:
+            return self.status.label
+        return "SKIP" if self.skip else "done" if self.is_finished else ""
 
     @property
     def state(self) -> str:
@@ -70,13 +125,41 @@ class ChecklistRow(Struct, frozen=True, kw_only=True):
         return self.phase or self.verdict or "pending"
 
     @property
-    def client_impact(self) -> str:
-        """Everything that clients experienced. `clients` has only the worst of it."""
-        return (self.summary and self.summary.client_impact) or self.clients
+    def is_settled(self) -> bool:
+        """Whether it does not keep a test from passing."""
+        return self.status is CheckStatus.PASS or self.skip is Skip.NOT_APPLICABLE
 
     @property
-    def is_finished(self) -> bool:
-        return bool(self.verdict) and not self.phase
+    def data_status(self) -> CheckStatus | None:
+        """The result of its data check, or None if it had none."""
+        return next((check.status for check in self.checks if check.name == DATA_CHECK), None)
+
+    @property
+    def columns(self) -> Facts:
+        """The further cells, which a table shows if there is room."""
+        cells = self.figures.list_cells() if self.figures else ()
+        return (*cells[:-1], *self.extra_cells, *cells[-1:])  # The stall is last, because `clients` often has it.
+
+    def summarize(self) -> ResultSummary:
+        return ResultSummary(
+            status=self.status,
+            own_label=self.verdict.upper(),
+            reason=self.reason,
+            client_impact=self.client_impact,
+            data=self.data,
+            advice=self.advice,
+        )
+
+
+class Tested(Struct, frozen=True, kw_only=True):
+    """What a test ran on, and under which assumptions. Comparisons use it to tell a fix from luck."""
+
+    cluster: str = ""  # Its name, or `SCRATCH_LAB`, because each scratch lab has a new name.
+    app: str = ""  # Empty for a cluster test.
+    workload: str = ""  # The load or the probe. Empty if it was not recorded.
+    client_timeout_s: float | None = None  # The read timeout that SQL clients were assumed to have.
+    settings: Facts = ()  # What a fix can change, such as `("proxy.health-check", "http")`. Unknown ones are omitted.
+    change: str = ""  # What the user reported with `--change`.
 
 
 class Checklist(Struct, frozen=True, kw_only=True):
@@ -101,16 +184,23 @@ class Checklist(Struct, frozen=True, kw_only=True):
     checks: tuple[CheckResult, ...] = ()  # Those that belong to no row.
     chart: ScenarioChart | None = None
     facts: Facts = ()  # What qualifies the verdict, such as a warning or a cost.
-    notes: Facts = ()  # Background, such as the report's path.
-    setup: Facts = ()  # Such as the cluster and workload. Only a row's details and the HTML report show it.
+    notes: Facts = ()  # Background, such as the test's ID.
+    setup: Facts = ()  # Describes `tested`. Only a row's details and the HTML report show it.
+    tested: Tested = Tested()
+    other_failures: int = 0  # The requests that failed outside the rows, such as in an attempt that was repeated.
+    page: str = ""  # The path of its HTML report.
     is_background: bool = False  # It runs on its own cluster, instead of the dashboard's.
     simulator_options: tuple[str, ...] = ()  # The options that rerun a simulated test, with its fix if there is one.
     has_simulated_fix: bool = False
     earlier_figures: Facts = ()  # By scenario, from the result that this one reruns.
-    subject: str = ""  # The short name of what a test tested, such as an app's program.
     objective: str = ""  # What a scenario requires to pass, in plain words.
     recording: str = ""  # The file name of a recording that contains only this test.
-    at_risk: tuple[str, ...] = ()  # The scenarios that the advised fix could make worse, which a rerun includes.
+    also_rerun: tuple[str, ...] = ()  # Scenarios that a rerun needs as evidence, or that its fix could make worse.
+
+    @property
+    def subject(self) -> str:
+        """The short name of the app or cluster under test."""
+        return self.tested.app if self.task is Task.APP_TEST else self.tested.cluster
 
     @property
     def is_test(self) -> bool:
@@ -124,14 +214,14 @@ class Checklist(Struct, frozen=True, kw_only=True):
     def ranked_rows(self) -> list[ChecklistRow]:
         """The rows in display order. Once the task has ended, failures come first and skipped rows last."""
         order = [CheckStatus.FAIL, CheckStatus.UNKNOWN, CheckStatus.PASS, None]
-        return sorted(self.rows, key=lambda row: row.verdict == "SKIP" if self.is_running else order.index(row.status))
+        return sorted(self.rows, key=lambda row: bool(row.skip) if self.is_running else order.index(row.status))
 
     @property
     def scale_s(self) -> float:
         """The duration that fills a row's bar, or 0 if there are no bars."""
         if self.limit_s:
             return self.limit_s / LIMIT_POSITION
-        return max((row.figure_s or 0.0 for row in self.rows), default=0.0)
+        return max((row.measured.seconds for row in self.rows if row.measured), default=0.0)
 
     @property
     def is_running(self) -> bool:
@@ -141,6 +231,10 @@ class Checklist(Struct, frozen=True, kw_only=True):
     def verdict(self) -> str:
         """The overall verdict without its explanation, or an empty string while the test is running."""
         return "" if self.summary is None else self.summary.label
+
+    def describe_other_failures(self) -> str:
+        count = pluralize(self.other_failures, "more request")
+        return f"{count} failed between scenarios or in repeated attempts" if self.other_failures else ""
 
     def find_row(self, name: str) -> ChecklistRow | None:
         return next((row for row in self.rows if row.name == name), None)
@@ -155,15 +249,18 @@ class Checklist(Struct, frozen=True, kw_only=True):
 
     def find_reason(self, row: ChecklistRow) -> str:
         """Return the reason for a row's verdict, unless the advice already gives it."""
-        if row.summary is None:
-            return ""
         advice = () if self.summary is None else self.summary.advice
-        return "" if any(row.summary.reason in each.why for each in advice) else row.summary.reason
+        return "" if any(each.why == row.reason for each in advice) else row.reason
 
     def list_failures(self) -> tuple[str, ...]:
-        """Return the `--only` names of the scenarios that failed, were inconclusive or unreached, or are `at_risk`."""
-        rows = (row for row in self.rows if row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN) or row.is_unreached)
-        return tuple(dict.fromkeys([*(row.rerun_as for row in rows if row.rerun_as), *self.at_risk]))
+        """Return the `--only` names of the scenarios that a rerun should repeat."""
+        rows = (row for row in self.rows if not row.is_settled and row.skip in (None, Skip.UNREACHED))
+        return tuple(dict.fromkeys([*(row.rerun_as for row in rows if row.rerun_as), *self.also_rerun]))
+
+    def list_rerun_location(self) -> tuple[str, ...]:
+        """Return the option that makes a rerun take down the same host or zone as a scenario that did not pass."""
+        location = next((row.location for row in self.ranked_rows if row.location and not row.is_settled), "")
+        return ("--location", location) if location else ()
 
     @property
     def can_fast_forward(self) -> bool:
@@ -210,12 +307,3 @@ class Checklist(Struct, frozen=True, kw_only=True):
         if not finished:
             return 1.0
         return sum(row.duration_s or 0.0 for row in finished) / sum(row.estimate_s for row in finished)
-
-
-def format_figure(seconds: float, limit_s: float) -> str:
-    """Format whole seconds, unless rounding would hide which side of the limit they are on.
-
-    >>> format_figure(12.6, 30), format_figure(30.3, 30)
-    ('13s', '30.3s')
-    """
-    return f"{seconds:.1f}s" if abs(seconds - limit_s) < 1 else f"{seconds:.0f}s"

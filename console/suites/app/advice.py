@@ -6,13 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from console.experiments.hardening import advise_on_data
+from console.model.advice import Advice, Suggestion
 from console.model.application import DataStatus, ProbeErrorKind
-from console.model.result_summary import Advice, Suggestion
+from console.model.checks import merge_results
 from console.suites.proxy_advice import CLOSE_SESSIONS, UNKNOWN_PROXY, SqlProxy
 from console.util.formatting import format_sentence, join_words
 from console.util.structs import replace
 
-from .drivers import DRIVER_FIXES, READ_TIMEOUT_S
+from .drivers import DRIVER_FIXES, READ_TIMEOUT_S, fit_timeouts
 from .result import FaultTrial, Survival
 
 _IDEMPOTENCY_WARNING = "A commit that failed or timed out may have been applied. Retry only idempotent transactions."
@@ -36,13 +37,15 @@ _DRIVER_TABLE = "docs/reference/applications.md#driver-timeouts"
 _FAILOVER_RISK = "A shorter timeout fails requests during a store failover."
 
 
-def list_advice(trials: Sequence[FaultTrial], proxy: SqlProxy = UNKNOWN_PROXY) -> list[str]:
+def list_advice(
+    trials: Sequence[FaultTrial], proxy: SqlProxy = UNKNOWN_PROXY, command: Sequence[str] = ()
+) -> list[str]:
     """Return the suggestions, each prefixed with the faults that it applies to."""
     faults_by_advice = defaultdict[str, list[str]](list)
     for trial in trials:
         for suggestion in _advise(trial):
             faults_by_advice[str(suggestion)].append(trial.fault)
-        for each in advise_on_hang(trial, proxy):
+        for each in advise_on_hang(trial, proxy, command):
             faults_by_advice[" ".join(filter(None, (each.why, each.format_next_step(), each.risk)))].append(trial.fault)
     advice = [f"{join_words(faults)}: {text}" for text, faults in faults_by_advice.items()]
     return advice + list_warnings(trials)
@@ -53,6 +56,8 @@ def build_advice(trial: FaultTrial) -> Advice:
     suggestions = list(_advise(trial))
     causes = [each.cause for each in suggestions if each.cause] or [trial.reason]
     fixes = [each.fix for each in suggestions]
+    if not trial.verdict.is_failure and (next_step := merge_results(trial.checks).next_step):
+        fixes.append(next_step)
     return Advice(why=" ".join(map(format_sentence, causes)), fix=" ".join(map(format_sentence, fixes)))
 
 
@@ -63,7 +68,7 @@ def has_hung_on_tidb(trial: FaultTrial) -> bool:
     return trial.driver is not None and trial.fault in _HANG_FAULTS and has_timed_out and is_late
 
 
-def advise_on_hang(trial: FaultTrial, proxy: SqlProxy) -> tuple[Advice, ...]:
+def advise_on_hang(trial: FaultTrial, proxy: SqlProxy, command: Sequence[str] = ()) -> tuple[Advice, ...]:
     """Return the proxy fix and the driver fix for hung requests, or nothing. Either fix works without the other."""
     if trial.driver is None or not has_hung_on_tidb(trial):
         return ()
@@ -82,8 +87,9 @@ def advise_on_hang(trial: FaultTrial, proxy: SqlProxy) -> tuple[Advice, ...]:
     if fix is None:
         timeouts = Advice(fix=f"{goal} For your driver, see {_DRIVER_TABLE}.", risk=_FAILOVER_RISK)
     else:
-        where = f"{goal} For {trial.driver}, {fix.where}:"
-        timeouts = Advice(fix=where, config=fix.timeouts, risk=f"{_FAILOVER_RISK} {fix.migrations}")
+        fitted = fit_timeouts(fix, command)
+        where = f"{goal} For {trial.driver}, {fitted.where}:"
+        timeouts = Advice(fix=where, config=fitted.config, risk=f"{_FAILOVER_RISK} {fix.migrations}")
     return replace(advice, why=why), timeouts
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from console.model.application import DataStatus, Verification
-from console.model.checks import CRASH_CHECK, DATA_CHECK, CheckResult, CheckStatus, check_reach, merge_results
+from console.model.checks import CRASH_CHECK, DATA_CHECK, CheckResult, CheckStatus, Duration, check_reach, merge_results
 from console.suites.checks import check_lifecycle
 from console.suites.evidence import Evidence
 from console.util.structs import replace
@@ -11,11 +13,15 @@ from console.util.structs import replace
 from .result import FaultTrial, Survival
 
 RECOVERY_CHECK = "app-recovered"
+PROVING_FAULT = "store-pause"  # Selecting a store fault allows a `StoreSearch`.
 _PROBE_IGNORES_CLUSTER = (
-    "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
+    "the probe kept passing while each store was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"
 )
-_STORES_IDLE = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
+_STORES_IDLE = "the probe passed, but the stores received no requests"
+_UNPROVEN = "no fault has affected the probe, so nothing shows that it uses this cluster"
+_PROBE_STEP = "Use a probe that reads or writes data in this cluster."
+_PROOF_STEP = f"{_PROBE_STEP} Also select {PROVING_FAULT}, which tests that."
 
 
 def judge_trial(
@@ -30,7 +36,7 @@ def judge_trial(
     recovery = _check_recovery(trial)
     results = (
         recovery,
-        *_check_probe(uses_cluster=uses_cluster, are_stores_idle=are_stores_idle),
+        check_probe(uses_cluster=uses_cluster, are_stores_idle=are_stores_idle),
         *_check_data(trial.data),
         *check_lifecycle(evidence),
         *check_reach(evidence.injections),
@@ -66,24 +72,29 @@ def judge_trial(
 def _check_recovery(trial: FaultTrial) -> CheckResult:
     if trial.data.status is DataStatus.STILL_FAILING and trial.verdict in (Survival.LATE, Survival.NEVER):
         return CheckResult(RECOVERY_CHECK, CheckStatus.UNKNOWN, f"{trial.reason}, but its data was already corrupted")
-    return CheckResult(RECOVERY_CHECK, trial.verdict.status, trial.reason)
+    is_open = trial.verdict in (Survival.AFTER_REVERT, Survival.NEVER)
+    is_timed = is_open or trial.verdict in (Survival.SURVIVED, Survival.LATE)
+    lag = Duration(trial.lag_s, None if is_open else trial.lag_s) if is_timed and trial.lag_s is not None else None
+    return CheckResult(RECOVERY_CHECK, trial.verdict.status, trial.reason, label=trial.verdict.label, measured=lag)
 
 
-def _check_probe(*, uses_cluster: bool | None, are_stores_idle: bool) -> list[CheckResult]:
-    """Check that the probe depends on the cluster. This does not apply until there is evidence either way."""
-    name = "probe-uses-cluster"
+def check_probe(*, uses_cluster: bool | None, are_stores_idle: bool = False) -> CheckResult:
+    """Check that the probe depends on the cluster. A static page survives every fault."""
+    check = partial(CheckResult, "probe-uses-cluster")
     if uses_cluster:
-        return [CheckResult(name, CheckStatus.PASS)]
+        return check(CheckStatus.PASS)
     if uses_cluster is False:
-        return [CheckResult(name, CheckStatus.UNKNOWN, _PROBE_IGNORES_CLUSTER)]
-    return [CheckResult(name, CheckStatus.UNKNOWN, _STORES_IDLE)] if are_stores_idle else []
+        return check(CheckStatus.UNKNOWN, _PROBE_IGNORES_CLUSTER, _PROBE_STEP)
+    if are_stores_idle:
+        return check(CheckStatus.UNKNOWN, _STORES_IDLE, _PROBE_STEP)
+    return check(CheckStatus.UNKNOWN, _UNPROVEN, _PROOF_STEP)
 
 
 def _check_data(data: Verification) -> list[CheckResult]:
     """Check for new damage. This does not apply without a verify command, or if an earlier fault damaged the data."""
     if data.status is DataStatus.FAILED:
         explanation = f"the verify command failed after the recovery ({data.reason})"
-        return [CheckResult(DATA_CHECK, CheckStatus.FAIL, explanation)]
+        return [CheckResult(DATA_CHECK, CheckStatus.FAIL, explanation, label="verify failed")]
     if data.status is DataStatus.INCONCLUSIVE:
         return [CheckResult(DATA_CHECK, CheckStatus.UNKNOWN, f"the data could not be verified ({data.reason})")]
     return [CheckResult(DATA_CHECK, CheckStatus.PASS)] if data.status is DataStatus.PASSED else []

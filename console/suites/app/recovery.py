@@ -36,6 +36,7 @@ from .result import FaultTrial, Survival
 MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # Shorter error periods count as bursts.
 MAX_SERIAL_LATENCY_S = 1.0  # Slower probes overlap, so an outage creates a backlog.
+SQL_FAILOVER_S = 5.0  # A TiDB fault affects its connections within this time, even if the endpoint stays available.
 MAX_UNDELAYED_GAP_S = 0.5  # Twice the probe interval.
 _CLUSTER_UNMEASURED = "the app was failing while the cluster's availability was not measured"
 _FAULT_MISSED_APP = "no probe failed or slowed down, so none of them used the hung TiDB server"
@@ -121,10 +122,9 @@ def evaluate_trial(
     has_app_recovered = downtime.is_serving and verdict is not Survival.NEVER
     has_cluster_recovered = downtime.cluster_recovered_at < cluster.t
     cluster_recovery_s = max(0.0, downtime.cluster_recovered_at - start)
+    sql_outages = [Period(start, start + SQL_FAILOVER_S)] if fault.needs_sql else []
     has_failed_probe = _has_failed_since(application, start)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > start)
-    sent_since = start - baseline.latency_s  # The fault also fails a probe that is in flight.
-    failed, timeouts = (sum(t >= sent_since for t in times) for times in (application.failures, application.timeouts))
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
@@ -136,13 +136,13 @@ def evaluate_trial(
         stalls=_list_relative_stalls(impact, Period(start, cluster.t)),
         error=application.error if has_failed_probe else "",
         error_kind=application.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
-        probe_uses_cluster=_infer_probe_uses_cluster(application, observed, cluster_down),
+        probe_uses_cluster=_infer_probe_uses_cluster(
+            cluster, [*observed.cluster_outages, *sql_outages], observed, baseline, cluster_down
+        ),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
         hung_s=round(downtime.hang.seconds, 1),
         hung_until_s=round(downtime.hang.ended - start, 1),
         has_missed_app=has_missed_app,
-        errors=failed - timeouts,
-        timeouts=timeouts,
     )
 
 
@@ -331,13 +331,24 @@ def _find_probe_problem(verdict: Survival, application: ApplicationState, baseli
 
 
 def _infer_probe_uses_cluster(
-    application: ApplicationState, downtime: _Downtime, cluster_down: Period | None
+    cluster: Cluster, outages: Sequence[Period], downtime: _Downtime, baseline: ProbeBaseline, all_down: Period | None
 ) -> bool | None:
     """Return whether the probe depends on the cluster, or None if this fault gives no evidence."""
-    if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
+    if all_down is not None and all_down.seconds > MAX_APP_SILENCE_S:
+        assert cluster.application is not None
         # An in-flight response may arrive just after the servers stop.
-        fully_down = Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)
-        return not count_probes(application, fully_down).passed
-    if any(clip_periods(downtime.cluster_outages, outage) for outage in downtime.app_outages):
-        return True
-    return None
+        return not count_probes(cluster.application, Period(all_down.began + MAX_APP_SILENCE_S, all_down.ended)).passed
+    return any(has_affected_probe(cluster, downtime.app_outages, outage, baseline) for outage in outages) or None
+
+
+def has_affected_probe(
+    cluster: Cluster, app_outages: Sequence[Period], outage: Period, baseline: ProbeBaseline
+) -> bool:
+    """Return whether the probe stalled, failed or waited during an outage. Other clients do not change that."""
+    assert cluster.application is not None
+    intervals = (
+        each for each in cluster.workload.intervals if 0 < each.t - outage.began <= outage.seconds + MAX_APP_SILENCE_S
+    )
+    wait_s = max(((each.spent_us or 0) / 1e6 - each.count * baseline.latency_s for each in intervals), default=0.0)
+    has_failed = count_probes(cluster.application, outage).is_clearly_above(baseline.counts)
+    return has_failed or wait_s > MAX_APP_SILENCE_S or bool(clip_periods(app_outages, outage))

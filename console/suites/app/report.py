@@ -8,16 +8,17 @@ from typing import Any
 from msgspec import Struct, to_builtins
 
 from console.model.application import DataStatus
-from console.model.exit_codes import ExitCode
+from console.model.checks import CheckStatus
+from console.model.fault import Outcome
+from console.model.results.checklist import Checklist, ChecklistRow, Tested
 from console.model.view import View
 from console.settings import ApplicationSettings
+from console.suites.checklist import summarize_test
 from console.suites.proxy_advice import SqlProxy
 from console.suites.topology import ServerRow
 
 from .advice import list_advice
-from .result import FaultTrial, Survival, choose_exit_code
-
-_RESULT_BY_CODE: dict[int, str] = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "FAIL"}
+from .result import FaultTrial
 
 
 class ApplicationResult(Struct, frozen=True, kw_only=True):
@@ -30,20 +31,8 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
     proxy: SqlProxy = SqlProxy()
     servers: Sequence[ServerRow] = ()
     view: View  # The session's final view.
-    interrupt_code: int | None = None  # The exit code for the signal that ended the test.
-
-    @property
-    def exit_code(self) -> int:
-        code = choose_exit_code(self.trials)
-        return code if self.interrupt_code is None or code is ExitCode.ROLLBACK else self.interrupt_code
-
-    @property
-    def overall(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE."""
-        has_failure = any(trial.verdict.is_failure for trial in self.trials)
-        if has_failure:  # Even if a failed revert determines the exit code.
-            return "FAIL"
-        return _RESULT_BY_CODE.get(self.exit_code, "INCONCLUSIVE")
+    tested: Tested = Tested()
+    stop_reason: str = ""  # Why faults were left out, or the last one was cut short.
 
     @property
     def reported_verification_trial(self) -> FaultTrial | None:
@@ -55,25 +44,25 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
         return verified[-1] if verified else None
 
 
-def to_data(result: ApplicationResult, test_id: str) -> dict[str, Any]:
+def to_data(result: ApplicationResult, document: Checklist, exit_code: int) -> dict[str, Any]:
     """Return the object that `--json` prints."""
+    verdicts = {row.name: _format_verdict(row) for row in document.rows}
     return {
-        "id": test_id,
+        **summarize_test(document),
         "project": result.view.project,
         "mode": result.view.mode.value,
         "application": to_builtins(result.application),
-        "result": result.overall,
         "data": _verification_to_data(result.reported_verification_trial),
         "regions": result.regions,
         "tables": result.tables,
         "probe_uses_cluster": result.probe_uses_cluster,
         "faults": [
-            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": format_result(trial)}
+            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": verdicts[trial.fault]}
             for trial in result.trials
         ],
-        "advice": list_advice(result.trials, result.proxy),
+        "advice": list_advice(result.trials, result.proxy, result.application.command),
         "record": result.view.record_path or None,
-        "exit_code": result.exit_code,
+        "exit_code": exit_code,
     }
 
 
@@ -84,10 +73,9 @@ def _verification_to_data(trial: FaultTrial | None) -> dict[str, Any]:
     return {"status": status.value, "first_failed_after": trial.fault, "output": list(trial.data.output)}
 
 
-def format_result(trial: FaultTrial) -> str:
-    """Return the result label: FAIL for a failing verdict, SKIP if nothing was injected, else PASS or ERROR."""
-    if trial.verdict.is_failure:
-        return "FAIL"
-    if trial.verdict is Survival.SKIPPED:
-        return "SKIP"
-    return _RESULT_BY_CODE.get(trial.exit_code, "ERROR")
+def _format_verdict(row: ChecklistRow) -> str:
+    """Return PASS, FAIL or SKIP. ERROR means that the fault is inconclusive, or that only its revert failed."""
+    failures = sum(check.status is CheckStatus.FAIL for check in row.checks)
+    if row.status is CheckStatus.UNKNOWN or (row.rollback is not Outcome.COMPLETE and failures == 1):
+        return "ERROR"
+    return "SKIP" if row.status is None else row.status.label

@@ -1,17 +1,14 @@
-"""The verdicts and exit codes of `app test`, and its result for one fault."""
+"""The result of `app test` for one fault."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from msgspec import Struct
 
-from console.model import checks
 from console.model.application import NOT_VERIFIED, Period, ProbeErrorKind, Verification
-from console.model.checks import CheckResult, CheckStatus
-from console.model.exit_codes import ExitCode
+from console.model.checks import CheckResult, CheckStatus, Duration
 from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
+from console.model.results.checklist import Skip
 from console.tidb.sql_activity import SqlDriver
 from console.util.formatting import pluralize
 
@@ -72,7 +69,8 @@ class FaultTrial(Struct, frozen=True):
     crashes: tuple[str, ...] = ()  # Server crashes, one line each.
     checks: tuple[CheckResult, ...] = ()
     hung_until_s: float = 0.0  # When the request of `hung_s` ended.
-    errors: int = 0  # The probes that returned an error, from the injection until the end of the trial.
+    skip: Skip | None = None
+    errors: int = 0  # The probes that returned an error, from the injection until the app was judged.
     timeouts: int = 0  # The probes that got no response in time. The app may still have completed them.
 
     @property
@@ -87,6 +85,12 @@ class FaultTrial(Struct, frozen=True):
             return None
         return round(self.longest_stall_s, 1)
 
+    @property
+    def stall(self) -> Duration:
+        """The longest stall, which has no upper bound if the app was not seen to recover."""
+        is_open = self.is_cut_short or self.application_back_s is None
+        return Duration(self.longest_stall_s, None if is_open else self.longest_stall_s)
+
     def list_effects(self) -> list[str]:
         """Return what the app's users experienced, worst first, such as `stalled 16s` and `3 errors`."""
         if self.outage_s is None:
@@ -97,8 +101,7 @@ class FaultTrial(Struct, frozen=True):
         elif self.hung_s > self.longest_stall_s:
             effects.append("a request hung" if self.is_lag_a_hang else f"a request hung {self.hung_s:.0f}s")
         elif self.stalls:
-            is_open = self.is_cut_short or self.application_back_s is None
-            effects.append(f"stalled {'>' if is_open else ''}{self.longest_stall_s:.0f}s")
+            effects.append(f"stalled {self.stall.format()}")
         counts = ((self.errors, "error"), (self.timeouts, "timeout"))
         return [*effects, *(pluralize(count, noun) for count, noun in counts if count)] or ["no stall"]
 
@@ -107,20 +110,3 @@ class FaultTrial(Struct, frozen=True):
         """Whether a hung request decided the verdict."""
         is_late = self.verdict in (Survival.LATE, Survival.AFTER_REVERT)
         return is_late and self.hung_s > self.longest_stall_s and self.hung_until_s == self.application_back_s
-
-    @property
-    def exit_code(self) -> ExitCode:
-        """The exit code if this were the only fault tested."""
-        if self.verdict is Survival.SKIPPED:
-            return ExitCode.REFUSED if self.refused else ExitCode.OK
-        return checks.choose_exit_code(self.verdict.status, [self.rollback])
-
-
-def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
-    """Return the most severe exit code. A test in which no fault was judged counts as not run."""
-    codes = {trial.exit_code for trial in trials}
-    for code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN):
-        if code in codes:
-            return code
-    has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
-    return ExitCode.OK if has_survived else ExitCode.NOT_RUN

@@ -7,29 +7,36 @@ from collections.abc import Iterable, Sequence
 from console.experiments.runs.harness import RunHarness
 from console.faults.api_version import uses_api_v2
 from console.faults.lab import Lab
+from console.model.checks import check_rollback, merge_results
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
-from console.model.results.checklist import ChecklistRow, ScenarioChart
+from console.model.results.checklist import ChecklistRow, ScenarioChart, Skip, Tested
 from console.session.clients.application_controller import NotReadyError
 from console.suites.checklist import capture_chart
+from console.suites.checks import DOCTOR_STEP, UNNAME_STEP, check_not_run
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import WARNING_STEP, Phase, ProgressListener
 from console.suites.proxy_advice import SqlProxy, read_proxy
 from console.suites.runner import InconclusiveError, TrialError, defer_interrupt
 from console.suites.series import Series
+from console.suites.tested import read_tested
 from console.suites.topology import ServerRow, list_servers
 from console.tikv.key_encoding import ALL_KEYS
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
-from .faults import API_V2_REFUSAL, FAULT_ESTIMATE_S, ApplicationFault
+from .checks import check_probe
+from .faults import API_V2_REFUSAL, BUSIEST_STORE, FAULT_ESTIMATE_S, ApplicationFault
+from .naming import describe_command, describe_probe, name_app
 from .regions import RegionCoverage, RegionSpreader
 from .report import ApplicationResult
 from .result import FaultTrial, Survival
 from .rows import build_row
 from .sql_targets import SqlTargets
+from .store_search import StoreSearch
 from .stored_run import store_trial
 from .trial import ApplicationTrial, SeriesState
 from .watch import STEADY_S, ApplicationWatch
@@ -53,7 +60,7 @@ class ApplicationTest(Series[ApplicationFault]):
     still finishes, and the remaining faults are reported as skipped with that reason.
     """
 
-    def __init__(self, harness: RunHarness, listener: ProgressListener) -> None:
+    def __init__(self, harness: RunHarness, listener: ProgressListener, change: str = "") -> None:
         session = harness.session
         assert session.application.settings is not None
         super().__init__(listener, CrashLedger(session))
@@ -66,7 +73,8 @@ class ApplicationTest(Series[ApplicationFault]):
         self._results: dict[str, FaultTrial] = {}  # By fault name. A repeat replaces the earlier attempt.
         self._unreached: list[str] = []
         self._is_chosen = False
-        self._is_complete = False
+        self._may_search = False
+        self._tested = Tested(change=change)
         self._charts: dict[str, ScenarioChart | None] = {}
         self._proxy = SqlProxy()
         self._servers: Sequence[ServerRow] = ()
@@ -84,7 +92,8 @@ class ApplicationTest(Series[ApplicationFault]):
             proxy=self._proxy,
             servers=self._servers,
             view=self._session.view(),
-            interrupt_code=None if self._is_complete else ExitCode.INTERRUPTED,
+            tested=self._tested,
+            stop_reason=self.stop_reason if self.has_aborted or self._unreached else "",
         )
 
     @property
@@ -101,10 +110,13 @@ class ApplicationTest(Series[ApplicationFault]):
         self.progress.report("waiting", f"for the app on the {self._harness.mode.value} cluster")
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
+        if self._settings.is_simulated:  # The sample app is part of the simulated cluster.
+            self._state.probe_uses_cluster = True
         await self._identify_tables()
         self._servers = await list_servers(self._harness)
         if self._state.sql is not None:
             self._proxy = await read_proxy(self._harness)
+        self._tested = await self._read_tested()
         if self.tables == []:
             self.coverage = RegionCoverage(note="not measured; the probe touches no table")
             return
@@ -124,6 +136,16 @@ class ApplicationTest(Series[ApplicationFault]):
             raise await application.explain_failure(str(error)) from error
         if self._state.spreader.has_split:  # Otherwise the first fault would be blamed for a bug that needs no fault.
             await application.require_valid_data()
+
+    async def _read_tested(self) -> Tested:
+        tested = await read_tested(self._harness, self._servers, self._proxy)
+        return replace(
+            tested,
+            app=name_app(self._settings, self.tables or ()),
+            workload=describe_probe(self._settings),
+            settings=(*tested.settings, ("app.command", describe_command(self._settings))),
+            change=self._tested.change,
+        )
 
     async def _identify_tables(self) -> None:
         """Identify the tables of a SQL app. Raises NotReadyError."""
@@ -158,16 +180,14 @@ class ApplicationTest(Series[ApplicationFault]):
         Args:
             is_chosen: Whether the user named the faults. If so, an unavailable fault is refused instead of skipped.
         """
-        if self._state.sql is None and not is_chosen:
-            faults = [fault for fault in faults if not fault.needs_sql]
+        self._may_search = any(fault.selector == BUSIEST_STORE for fault in faults)  # Otherwise, no store is touched.
         self._is_chosen = is_chosen
         for fault in faults:
-            self._results[fault.name] = FaultTrial(fault.name, Survival.SKIPPED, "the test ended before this fault")
+            self._results[fault.name] = _skip_unreached(fault.name, "the test ended before this fault")
         self._unreached = list(self._results)
         self.progress.update_rows(ChecklistRow(name=fault.name, estimate_s=FAULT_ESTIMATE_S) for fault in faults)
         await self._harness.actor.record_action("app-test", faults=list(self._results))
         await self.run_steps(faults)
-        self._is_complete = True
 
     def begin_step(self, step: ApplicationFault) -> None:
         self._unreached.remove(step.name)
@@ -181,30 +201,42 @@ class ApplicationTest(Series[ApplicationFault]):
             self._results[name] = FaultTrial(name, Survival.NOT_JUDGED, reason, probe_uses_cluster=False)
             self.stop_reason = "the probe touches no table"
         elif requirement := await self._find_unmet_requirement(step):
-            self._results[name] = FaultTrial(name, Survival.SKIPPED, requirement, refused=RefusalCode.UNAVAILABLE)
+            self._results[name] = FaultTrial(name, Survival.SKIPPED, requirement, skip=Skip.NOT_APPLICABLE)
         else:
             async with self._session.application.control_verification():
-                await self._test_fault(step)
+                if self._may_search and self._state.probe_uses_cluster is None and not step.stops_cluster:
+                    await self._search_stores(name)
+                if not self.stop_reason:
+                    await self._test_fault(step)
         # A proxy can route every probe away from a hung TiDB server by chance.
         result = self._results[name]
         return name if result.has_missed_app and not result.verdict.is_failure else ""
 
     def end_step(self, step: ApplicationFault) -> None:
         result = self._results[step.name]
+        next_step = DOCTOR_STEP if result.skip is Skip.UNAVAILABLE else ""
+        if result.skip is not None and self._is_chosen:
+            next_step = UNNAME_STEP if result.skip is Skip.NOT_APPLICABLE else next_step
+            result = replace(result, skip=Skip.REFUSED, refused=result.refused or RefusalCode.UNAVAILABLE)
+        elif result.skip is not Skip.REFUSED:
+            result = replace(result, refused="")
+        if result.skip is not None:
+            result = replace(result, checks=(check_not_run(result.reason, next_step),))
+        self._results[step.name] = result
         self._update_rows([step.name])
-        if result.refused == RefusalCode.UNAVAILABLE and not self._is_chosen:
-            self._results[step.name] = replace(result, refused="")
         reason = "" if result.verdict.is_failure else f": {result.reason}"  # The result explains a failure.
         self.progress.report("verdict", result.verdict.label + reason)
 
     async def finish(self) -> None:
         if not self.has_aborted:
-            self._results |= {name: FaultTrial(name, Survival.SKIPPED, self.stop_reason) for name in self._unreached}
+            self._results |= {name: _skip_unreached(name, self.stop_reason) for name in self._unreached}
         self._update_rows(self._results)
 
     def _update_rows(self, names: Iterable[str]) -> None:
+        app = self._settings
         self.progress.update_rows(
-            build_row(self._results[name], self._charts.get(name), self._settings.within, self._proxy) for name in names
+            build_row(self._results[name], self._charts.get(name), app.within, self._proxy, app.command)
+            for name in names
         )
 
     async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
@@ -222,6 +254,28 @@ class ApplicationTest(Series[ApplicationFault]):
     def _count_sql_servers(self) -> int:
         return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
 
+    async def _search_stores(self, name: str) -> None:
+        """Find out whether the probe uses the cluster. If the test cannot go on, the named fault gets the reason."""
+        self._may_search = False
+        state = self._state
+        search = StoreSearch(self._harness, self.progress, state.watch)
+        evidence = search.evidence
+        try:
+            await search.run()
+        finally:
+            if search.found or search.has_tried_every_store:
+                state.probe_uses_cluster, state.app_store = bool(search.found), search.found
+            if evidence.rollback is not Outcome.COMPLETE:
+                self.stop_reason = f"the revert is {evidence.rollback.value} on {evidence.describe_rollback()}"
+            elif state.probe_uses_cluster is False and self._session.application.verifier is None:
+                self.stop_reason = "the probe does not depend on the cluster"
+            if self.stop_reason:
+                checks = (check_rollback(evidence.rollback), check_probe(uses_cluster=state.probe_uses_cluster))
+                reason = merge_results(checks).clause
+                self._results[name] = FaultTrial(
+                    name, Survival.NOT_JUDGED, reason, rollback=evidence.rollback, checks=checks
+                )
+
     async def _test_fault(self, fault: ApplicationFault) -> None:
         trial = ApplicationTrial(fault, self._harness, self.progress, self._state)
         with use_correlation_id(trial.record.run_id):
@@ -238,3 +292,7 @@ class ApplicationTest(Series[ApplicationFault]):
         self._results[trial.name] = await store_trial(
             trial.record, self._results[trial.name], trial.evidence, self._proxy
         )
+
+
+def _skip_unreached(name: str, reason: str) -> FaultTrial:
+    return FaultTrial(name, Survival.SKIPPED, reason, skip=Skip.UNREACHED)

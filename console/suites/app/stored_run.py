@@ -96,7 +96,8 @@ async def store_trial(record: TrialRecord, trial: FaultTrial, evidence: Evidence
     run = _build_run(record, trial, await harness.find_scratch())
     versions = await read_versions(harness.actor.lab)
     run = replace(run, versions=versions, roles=map_roles(session.cluster, versions), crashes=evidence.crashes or ())
-    run = replace(run, advice=tuple(list_advice([trial], proxy)))
+    assert session.application.settings is not None
+    run = replace(run, advice=tuple(list_advice([trial], proxy, session.application.settings.command)))
     folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))

@@ -15,6 +15,7 @@ from console.model.results.run_values import RunEvent
 from console.model.vocabulary import FaultType
 from console.monitor.observe.supervised_source import run_concurrently
 from console.session.clients.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
+from console.suites.checks import choose_skip
 from console.suites.progress import Progress
 from console.suites.runner import InconclusiveError, Trial
 from console.util.structs import replace
@@ -25,6 +26,7 @@ from .recovery import evaluate_trial
 from .regions import RegionSpreader
 from .result import FaultTrial, Survival
 from .sql_targets import SqlTargets
+from .store_search import rank_stores
 from .stored_run import TrialRecord
 from .watch import STEADY_S, ApplicationWatch
 
@@ -34,12 +36,13 @@ FAULT_DURATION_S = 600.0  # A backstop. The test reverts each fault much earlier
 
 @dataclass(kw_only=True)
 class SeriesState:
-    """What the trials of one test share. Each trial can update the last field."""
+    """What the trials of one test share. Each trial can update the last two fields."""
 
     watch: ApplicationWatch
     spreader: RegionSpreader
     sql: SqlTargets | None = None  # Set only for SQL apps.
     probe_uses_cluster: bool | None = None  # None until a fault gives evidence either way.
+    app_store: str = ""  # The store that a search found the probe to use, until a fault moves its leaders.
 
 
 class ApplicationTrial(Trial):
@@ -57,6 +60,7 @@ class ApplicationTrial(Trial):
         self._stop_reason = ""
         self._error_at_revert = ("", ProbeErrorKind.OTHER)
         self._measured: FaultTrial | None = None
+        self._before_fault = self._watch.application
 
     async def run(self) -> None:
         async with self._observers:
@@ -72,6 +76,7 @@ class ApplicationTrial(Trial):
         except PlatformError as error:
             raise InconclusiveError(f"nothing was injected: {error}") from error
 
+        self._before_fault = self._watch.application
         self.record.begin()
         await self._observers.enter_async_context(run_concurrently("samples", self.record.keep_sampling()))
         if fault.needs_sql:
@@ -126,11 +131,14 @@ class ApplicationTrial(Trial):
         """Return the result, based on the evidence so far."""
         refusal = self.evidence.refusal
         if refusal is not None and not (self.evidence.injections or self.evidence.crashes):
-            return FaultTrial(self.name, Survival.SKIPPED, refusal.reason, refused=refusal.code)
+            return FaultTrial(
+                self.name, Survival.SKIPPED, refusal.reason, refused=refusal.code, skip=choose_skip(refusal)
+            )
         measured = replace(self._measured or self._measure_unfinished(), data=self._find_verification())
-        # A real app cannot reach the simulator's stores.
-        are_stores_idle = self._watch.baseline.are_stores_idle and not self.harness.is_embedded
         uses_cluster = self._state.probe_uses_cluster
+        if uses_cluster is None:  # A TiDB fault that affected the probe is evidence for itself, but not for others.
+            uses_cluster = measured.probe_uses_cluster
+        are_stores_idle = self._watch.baseline.are_stores_idle
         return judge_trial(measured, self.evidence, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)
 
     async def _wait_for_steady_state(self) -> None:
@@ -151,12 +159,12 @@ class ApplicationTrial(Trial):
             return await sql.find_server()
         if self._fault.selector != BUSIEST_STORE:
             return self._fault.selector
-        return self._find_busiest_store() if sql is None else await sql.find_store()
-
-    def _find_busiest_store(self) -> str:
-        stores = self.session.cluster.stores.values()
-        rates = {store.name: store.metrics.rates.get("grpc_n", 0.0) for store in stores if store.metrics is not None}
-        return max(sorted(rates), key=lambda name: rates[name], default="store-with-most-leaders")
+        if store := self._state.app_store:
+            self._state.app_store = ""
+            return store
+        if sql is not None:
+            return await sql.find_store()
+        return next(iter(rank_stores(self.session.cluster)), "store-with-most-leaders")
 
     async def _report_restarts(self) -> None:
         """Report each server of a rolling restart, until canceled."""
@@ -225,6 +233,8 @@ class ApplicationTrial(Trial):
         return replace(
             trial,
             target=targets,
+            errors=self._watch.application.error_count - self._before_fault.error_count,
+            timeouts=self._watch.application.timeout_count - self._before_fault.timeout_count,
             began_wall=round(began_wall, 1),
             error=error if trial.error else "",
             error_kind=error_kind,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.experiments.runs.harness import POLL_S, RunHarness
+from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import TrafficSample
 from console.monitor.impact.baseline import measure_deviation
 from console.monitor.impact.impact_text import round_rate
@@ -79,16 +80,14 @@ def list_condition_warnings(runs: Sequence[ScenarioResult]) -> list[str]:
         if run.conditions.baseline_problem:
             warnings.append(f"{run.conditions.baseline_problem}. {run.conditions.remedy}")
             break
-    if drift := _describe_drift(runs):
-        warnings.append(drift)
     return warnings
 
 
-def _describe_drift(runs: Sequence[ScenarioResult]) -> str:
-    """Describe a lasting drop. Each scenario has its own baseline, so its verdict cannot show one."""
+def check_drift(runs: Sequence[ScenarioResult]) -> tuple[CheckResult, ...]:
+    """Return an unknown result for a lasting drop. Each scenario has its own baseline, so it cannot show one."""
     measurements = [(run.name, run.measurement) for run in runs if run.measurement is not None]
     if not measurements or not (start_ops := measurements[0][1].baseline_ops):
-        return ""
+        return ()
     low_since = ""
     latest_ops = start_ops
     for name, measurement in measurements:
@@ -96,6 +95,10 @@ def _describe_drift(runs: Sequence[ScenarioResult]) -> str:
             latest_ops = measurement.settled_ops
             low_since = (low_since or name) if latest_ops <= DEGRADED_SHARE * start_ops else ""
     if not low_since:
-        return ""
+        return ()
     rates = f"{round_rate(latest_ops):,g} ops/s, against {round_rate(start_ops):,g} at the start of the test"
-    return f"throughput has not returned since {low_since}: {rates}"
+    explanation = f"Throughput has not returned since {low_since}: {rates}."
+    next_step = f"Run {low_since} alone with a rate-limited workload, to see whether it causes the drop."
+    return (
+        CheckResult("throughput-restored", CheckStatus.UNKNOWN, explanation, next_step, label="throughput stayed low"),
+    )

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
+from console.model.checks import CheckStatus
 from console.model.consistency import DATABASE_PREFIX, MAX_CHECK_RATE, CheckRequest, CheckState, Verdict
 from console.model.session.session_api import RefusedError
 from console.monitor.impact.reference_rates import is_check_in_baseline
@@ -14,7 +15,7 @@ from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
 from console.workloads.consistency.consent import MAX_RANGES
 
-from .results import DataResult, DataVerdict
+from .results import DataResult
 
 CHECK_SHARE = 0.25  # Fraction of the workload's rate. Keeps the check from overloading a small cluster.
 MIN_CHECK_RATE = 8.0  # ops/s
@@ -60,13 +61,13 @@ async def wait_for_check(harness: RunHarness, servers: Collection[str]) -> None:
 def read_result(state: CheckState, fault: Period | None) -> DataResult:
     """Return the check's verdict. A violation always counts, but intact data requires the final reads."""
     analysis = state.analysis if fault is None else state.evaluate_window(fault.began, fault.ended)
-    result = DataResult(DataVerdict.NOT_CHECKED, analysis.reason or state.error, analysis.checked, state.history)
+    result = DataResult(CheckStatus.UNKNOWN, analysis.reason or state.error, analysis.checked, state.history)
     if analysis.verdict is Verdict.VIOLATED:
-        return replace(result, verdict=DataVerdict.VIOLATED)
+        return replace(result, status=CheckStatus.FAIL)
     if fault is None or state.recorded is None:
         return result
     if state.recorded[1] >= fault.ended:
         result = replace(result, write_gap_s=state.longest_gap_s, unwritten_s=state.longest_unwritten_s)
         if analysis.verdict is Verdict.VALID and not state.is_running:
-            return replace(result, verdict=DataVerdict.INTACT, detail="")
+            return replace(result, status=CheckStatus.PASS, detail="")
     return result

@@ -4,118 +4,113 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.advice import Advice, merge_advice
 from console.model.checks import CheckStatus
 from console.model.component import format_names
-from console.model.result_summary import Advice, ResultSummary, merge_advice
-from console.model.results.checklist import Checklist, ChecklistRow, Facts
+from console.model.results.checklist import Checklist, ChecklistRow, Facts, Skip
 from console.model.view import Mode
-from console.suites.checklist import count_verdicts, finish_checklist, limit_rerun_to_failures
-from console.suites.series import INTERRUPTED
+from console.suites.checklist import add_advice, finish_test, list_selection_steps
+from console.suites.checks import check_test_completed
+from console.suites.shell_options import ShellOptions
 from console.suites.topology import summarize_topology
 from console.util.formatting import join_words
 from console.util.structs import replace
 
-from .results import ClusterReport, DataResult, DataVerdict, ScenarioVerdict
+from .conditions import check_drift
+from .plan_text import describe_assumption
+from .results import ClusterReport
 from .rows import build_row, describe_data
-from .summary import describe_assumption
 
 MAX_LISTED_LOCATIONS = 12
 
 
 def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     rows = tuple(build_row(scenario, report) for scenario in report.scenarios)
-    summary = _summarize_report(report, rows)
     is_simulated = report.mode == Mode.SIMULATED
-    has_fix = is_simulated and any(each.config and each.commands for each in summary.advice)
-    rerun = report.proxy.add_http_check(report.shell) if has_fix else report.shell
-    facts = [("Stopped", _describe_stop(report))] if report.stop_reason else []
-    facts += [("Warning", warning) for warning in report.warnings]
-    finished = replace(
-        finish_checklist(checklist, summary, [run.rollback for run in report.runs]),
+    assumption = ("Assumes", describe_assumption(report))
+    result = replace(
+        checklist,
         title="Cluster test with HTTP checks" if is_simulated and report.proxy.has_http_check else "",
-        rows=rows,
+        rows=tuple(replace(row, duration_s=sum(run.duration_s for run in report.list_runs(row.name))) for row in rows),
+        checks=(*check_test_completed(report.stop_reason), *check_drift(report.runs)),
         limit_s=report.rto_s,
-        facts=tuple(facts),
-        notes=(("Assumes", describe_assumption(report)), *_explain_harmless_disk_hang(rows)),
-        setup=_describe_setup(report),
-        subject=report.project,
+        tested=report.tested,
+        other_failures=report.failed_requests - sum(row.figures.errors for row in rows if row.figures),
+        facts=(*_describe_repeats(report), *(("Warning", warning) for warning in report.warnings)),
+        notes=(assumption, *_explain_harmless_disk_hang(rows)),
+        setup=(*_describe_setup(report), assumption),
         objective=(
             f"Service returns within {report.rto_s:g}s of a failure (the recovery time objective, or RTO), while the "
             "failed servers are still down. No request hangs for longer, and no acknowledged write is lost."
         ),
-        simulator_options=(*rerun.cluster, *rerun.test) if is_simulated else (),
-        has_simulated_fix=has_fix,
     )
-    return limit_rerun_to_failures(finished, "cluster test", rerun)
+    data_label, data = _summarize_data(report)
+    result = finish_test(result, data=data, data_label=data_label)
+
+    rerun = report.shell.select_failures(result)
+    result = replace(result, rows=tuple(_limit_rerun(row, report, rerun) for row in result.rows))
+    advice = _list_advice(result, report)
+    has_fix = is_simulated and any(each.config and each.commands for each in advice)
+    if has_fix:
+        rerun = report.proxy.add_http_check(rerun)
+    options = (*rerun.cluster, *rerun.test) if is_simulated else ()
+    result = replace(result, simulator_options=options, has_simulated_fix=has_fix)
+    return add_advice(result, advice, _list_next_steps(result, report))
 
 
-def _describe_stop(report: ClusterReport) -> str:
-    """Name the scenario instead of the reason, if its own explanation gives that reason."""
-    event, _, cause = report.stop_reason.partition(": ")
-    for scenario in report.scenarios:
-        if cause and cause in scenario.explanation and scenario.name in event:
-            return event
-        if event != INTERRUPTED and report.stop_reason in scenario.explanation:
-            return f"at {scenario.name}"
-    return report.stop_reason
+def _describe_repeats(report: ClusterReport) -> Facts:
+    repeats = max((len(report.list_runs(run.name)) for run in report.runs), default=1)
+    return (("Repeats", f"each scenario shows the worst of {repeats} runs"),) if repeats > 1 else ()
 
 
 def _explain_harmless_disk_hang(rows: Sequence[ChecklistRow]) -> Facts:
-    if not any(row.name == "store-disk-hang" and row.figure_s == 0 for row in rows):
+    if not any(row.name == "store-disk-hang" and row.measured and not row.measured.seconds for row in rows):
         return ()
     return (("Note", "the other replicas can commit without a hung disk; a longer hang may stall clients"),)
 
 
-def _summarize_report(report: ClusterReport, rows: Sequence[ChecklistRow]) -> ResultSummary:
-    rto = f"the {report.rto_s:g}s RTO"
-    are_all_late = all(row.figure_s is not None for row in rows if row.status is CheckStatus.FAIL)
-    headline = count_verdicts(rows, passed=f"met {rto}", failed=f"missed {rto}" if are_all_late else "failed")
-    if (repeats := max((len(report.list_runs(row.name)) for row in rows), default=1)) > 1:
-        headline += f" (worst of {repeats} runs)"
-    data_label, data = _summarize_data(report)
-    return ResultSummary(
-        status=report.status,
-        verdict=f"{report.verdict.label}: {headline}",
-        data=data,
-        data_label=data_label,
-        advice=_list_advice(report),
-        next_steps=_list_next_steps(report, rows),
+def _limit_rerun(row: ChecklistRow, report: ClusterReport, rerun: ShellOptions) -> ChecklistRow:
+    """Make the commands that test the proxy fix select the same scenarios as the rerun key."""
+    commands = report.proxy.list_commands(rerun, "cluster test")
+    whole_test = report.proxy.list_commands(report.shell, "cluster test")
+    advice = (replace(each, commands=commands) if each.commands == whole_test else each for each in row.advice)
+    return replace(row, advice=tuple(advice))
+
+
+def _list_advice(result: Checklist, report: ClusterReport) -> tuple[Advice, ...]:
+    """Explain the failures, and then the scenarios that were inconclusive or could not run."""
+    rows = [row for row in result.ranked_rows if not row.is_settled and row.skip is not Skip.UNREACHED]
+    if _has_passed(result) and report.proxy.has_http_check:
+        return (report.proxy.advise_http_check("This run used HTTP health checks."),)
+    return merge_advice(
+        (row.name, replace(advice, why=advice.why or row.reason)) for row in rows for advice in row.advice or [Advice()]
     )
 
 
-def _list_advice(report: ClusterReport) -> tuple[Advice, ...]:
-    """Explain the failures, and then the inconclusive scenarios."""
-    advice_by_name = []
-    for verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE):
-        for scenario in report.scenarios:
-            if scenario.verdict is verdict:
-                advice = scenario.advice or Advice(fix=scenario.next_step)
-                advice_by_name.append((scenario.name, replace(advice, why=advice.why or scenario.explanation)))
-    if report.status is CheckStatus.PASS and report.proxy.has_http_check and not advice_by_name:
-        return (report.proxy.advise_http_check("This run used HTTP health checks."),)
-    return merge_advice(advice_by_name)
+def _has_passed(result: Checklist) -> bool:
+    return result.summary is not None and result.summary.status is CheckStatus.PASS
 
 
-def _list_next_steps(report: ClusterReport, rows: Sequence[ChecklistRow]) -> tuple[str, ...]:
-    if report.stop_reason and all(row.rerun_as for row in rows):
-        return (f"Run the test again: `{report.shell.format_command('cluster test')}`",)
-    if report.status is CheckStatus.PASS and report.mode == Mode.SIMULATED:
-        return ("To test a real cluster, see `chaos-console cluster test --help`",)
-    return ()
+def _list_next_steps(result: Checklist, report: ClusterReport) -> list[str]:
+    if report.stop_reason and all(row.rerun_as for row in result.rows):
+        return [f"Run the test again: `{report.shell.format_command('cluster test')}`"]
+    if _has_passed(result) and report.mode == Mode.SIMULATED:
+        return ["To test a real cluster, see `chaos-console cluster test --help`"]
+    return list_selection_steps(result, "cluster test", report.shell)
 
 
 def _summarize_data(report: ClusterReport) -> tuple[str, str]:
     """Return the data check's label and its details. Only a complete, clean check has a label."""
     for run in report.runs:
-        if run.data.verdict is DataVerdict.VIOLATED:
+        if run.data.status is CheckStatus.FAIL:
             return "", f"{run.name}: {describe_data(run.data)}"
-    checked = [run for run in report.runs if run.data.verdict is DataVerdict.INTACT]
+    checked = [run for run in report.runs if run.data.status is CheckStatus.PASS]
     if not checked:
         return "", "not checked"
-    total = DataResult(DataVerdict.INTACT, operations=sum(run.data.operations for run in checked))
-    text = describe_data(total, is_total=len(checked) > 1)
-    unchecked = [run.name for run in report.runs if run.measurement and run.data.verdict is DataVerdict.NOT_CHECKED]
-    return ("", f"{text}; not checked in {join_words(unchecked)}") if unchecked else ("no writes lost", text)
+    count = f"{sum(run.data.operations for run in checked):,} operations checked{' in total' if checked[1:] else ''}"
+    if unchecked := [run.name for run in report.runs if run.measurement and run.data.status is CheckStatus.UNKNOWN]:
+        return "", f"no writes lost ({count}); not checked in {join_words(unchecked)}"
+    return "no writes lost", count
 
 
 def _describe_setup(report: ClusterReport) -> Facts:

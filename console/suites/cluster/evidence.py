@@ -33,6 +33,7 @@ class ScenarioEvidence(Evidence):
     is_tool_external: bool = False  # A real load tool runs beside the simulator, which cannot count its requests.
 
     target: str = ""
+    location: str = ""  # See `ChecklistRow`.
     servers: tuple[str, ...] = ()
     sql_targets: tuple[str, ...] = ()  # The TiDB servers among the targets.
     unlocated: tuple[str, ...] = ()  # See `ScenarioTarget`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from console.faults.scratch.evidence import format_place
-from console.model.result_summary import Advice
+from console.model.advice import Advice
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait
 from console.monitor.impact.thresholds import MIN_HUNG_S
@@ -94,8 +94,8 @@ def _describe_impact(evidence: ScenarioEvidence) -> str:
         effects.append(f"were not measured for {format_duration(measurement.unmeasured_s)}")
     if evidence.longest_wait_s >= measurement.outage_s + MIN_HUNG_S:
         effects.append(f"waited up to {format_duration(evidence.longest_wait_s)} on some connections")
-    if measurement.errors:
-        effects.append(f"got {'at least ' if measurement.tool_down_s else ''}{pluralize(measurement.errors, 'error')}")
+    if errors := measurement.all_errors:
+        effects.append(f"got {'at least ' if measurement.tool_down_s else ''}{pluralize(errors, 'error')}")
     is_unaffected = not effects and not measurement.has_impact
     if not effects:
         effects.append("were briefly slower" if measurement.has_impact else "were unaffected")

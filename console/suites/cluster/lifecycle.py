@@ -13,24 +13,27 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.results.checklist import Checklist, ChecklistRow
 from console.model.session.session_api import RefusedError
+from console.model.session.tasks import Task
 from console.reports.result_page import build_page
 from console.reports.results import Results
+from console.suites.checklist import create_checklist
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import Progress, ProgressListener
 from console.suites.proxy_advice import read_proxy
 from console.suites.runner import TrialError
 from console.suites.shell_options import ShellOptions
+from console.suites.tested import read_tested
 from console.suites.topology import list_servers
 from console.util.data_folder import claim_path, make_private_folder
 from console.util.structs import replace
 
 from .document import add_report
-from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test
+from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test, require_scenario
 from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResult
 from .rows import build_row
 from .scenarios import Scenario
 from .series import run_scenarios
-from .setup import check_prerequisites, describe_workload, list_warnings, start_workload
+from .setup import check_prerequisites, describe_workload, identify_workload, list_warnings, start_workload
 from .watch import ClusterWatch
 
 HEALTH_TIMEOUT_S = 20.0
@@ -71,6 +74,7 @@ class ClusterTest:
             scenarios=self.running_names,
             rto_s=report.rto_s,
             client_timeout_s=report.client_timeout_s,
+            change=report.tested.change or None,
             confirmed=confirmed_by,
         )
         self.harness.session.reading.set_wanted(is_wanted=True)  # Distinguishes storage outages from proxy outages.
@@ -90,7 +94,8 @@ class ClusterTest:
         try:
             await run_scenarios(self.harness, self.plan, self.report, self.repeats, listener, self._crashes)
         finally:
-            await self.harness.actor.record_action("cluster-test-ended", result=self.report.verdict.value)
+            result = add_report(create_checklist(Task.CLUSTER_TEST, self.report.project, self.report.mode), self.report)
+            await self.harness.actor.record_action("cluster-test-ended", result=result.verdict)
 
 
 async def prepare_test(
@@ -101,9 +106,15 @@ async def prepare_test(
     client_timeout_s: float | None = None,
     location: str = "",
     repeats: int = 1,
+    change: str = "",
     shell: ShellOptions,
 ) -> ClusterTest:
-    """Wait for a healthy cluster and plan the test, without changing anything. Raises TrialError."""
+    """Wait for a healthy cluster and plan the test, without changing anything. Raises TrialError.
+
+    Args:
+        change: What the user reports having changed since an earlier test.
+        shell: If it names scenarios, each of them must run.
+    """
     watch = ClusterWatch(harness, rto_s)
     if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):
         problem = f"the test requires a healthy cluster, but {watch.find_unhealthy_server()}"
@@ -116,7 +127,12 @@ async def prepare_test(
         raise TrialError(str(error), ExitCode.REFUSED) from error
     except PlatformError as error:
         raise TrialError(str(error), ExitCode.UNREACHABLE) from error
+    if shell.only:
+        plan = [require_scenario(each) for each in plan]
     address = harness.settings.sql.address
+    servers = await list_servers(harness)
+    proxy = await read_proxy(harness)
+    tested = await read_tested(harness, servers, proxy)
     report = ClusterReport(
         project=harness.project,
         mode=harness.mode.value,
@@ -125,8 +141,9 @@ async def prepare_test(
         client_timeout_s=client_timeout_s,
         may_use_virtual_ip=bool(address) and not list_servers_beside(address, harness.session.cluster),
         warnings=[*list_reach_warnings(plan), *await list_warnings(harness)],
-        servers=await list_servers(harness),
-        proxy=await read_proxy(harness),
+        servers=servers,
+        proxy=proxy,
+        tested=replace(tested, workload=identify_workload(harness), client_timeout_s=client_timeout_s, change=change),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),
         shell=shell,
@@ -144,12 +161,11 @@ def save_page(result: Checklist, home: Path) -> Path:
     return path
 
 
-def finish_test(checklist: Checklist, report: ClusterReport, home: Path) -> tuple[Checklist, Path | None]:
-    """Return the result and the path of its HTML report. If that cannot be saved, the result has a warning."""
+def publish_report(checklist: Checklist, report: ClusterReport, home: Path) -> Checklist:
+    """Return the result, with the path of its HTML report. If that cannot be saved, the result says so."""
     result = add_report(checklist, report)
     try:
-        page = save_page(result, home)
+        return replace(result, page=str(save_page(result, home)))
     except OSError as error:
         report.warnings.append(f"failed to write the HTML report: {error}")
-        return add_report(checklist, report), None
-    return replace(result, notes=(*result.notes, ("Report", str(page)))), page
+        return add_report(checklist, report)

@@ -9,7 +9,7 @@ from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap, measure_slow_tail, merge_periods
-from console.model.sql.error_codes import sum_error_codes
+from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.recovery import (
@@ -70,6 +70,7 @@ def measure_fault(
         final_ops=statistics.fmean(sample.ops for sample in final_samples) if final_samples else None,
         capacity=capacity,
         errors=service.errors,
+        all_errors=_count_all_errors(impact, fault, service.errors),
         error_codes=service.error_codes,
         is_failing_at_end=service.is_failing_at_end,
         tool_down_s=sum(measure_overlap(period.span, fault) for period in downtimes),
@@ -88,7 +89,7 @@ def revise_stall(measurement: ScenarioMeasurement, impact: ClientImpact, fault: 
     revised = measure_fault(impact, fault, measurement.baseline_ops, measurement.capacity)
     if revised.outage.at_least_s > measurement.outage.at_least_s + MIN_MISSED_S and measurement.recovery_s is not None:
         return revised
-    return replace(measurement, outage=revised.outage, slow_tail_s=revised.slow_tail_s)
+    return replace(measurement, outage=revised.outage, slow_tail_s=revised.slow_tail_s, all_errors=revised.all_errors)
 
 
 def add_rejoin(
@@ -109,12 +110,19 @@ def add_rejoin(
         failure_s=max(measurement.failure_s, service.failure_s),
         probe_stall_s=max(measurement.probe_stall_s, _find_longest_probe_stall_s(impact, window)),
         settled_ops=statistics.fmean(settled) if settled and window.seconds >= FINAL_WINDOW_S else None,
+        all_errors=measurement.all_errors + _count_all_errors(impact, window, service.errors),
         rejoin_blocked_s=_find_longest_block_s(impact, window),
         max_blocked_s=max(measurement.max_blocked_s, _find_longest_possible_block_s(impact, window)),
         rejoin=summarize_impact(summary, names_clients=False) if periods else "",
         rejoin_outage=service.outage if is_finished else Bounds(service.outage.at_least_s),
         rejoin_interruption=service.interruption if is_finished else Bounds(service.interruption.at_least_s),
     )
+
+
+def _count_all_errors(impact: ClientImpact, window: Period, impact_errors: int) -> int:
+    """Count every failed request. Only `impact_errors` has those that crashed a load tool before it reported them."""
+    samples = (sample for sample in list_client_samples(impact) if window.began < sample.t <= window.ended)
+    return max(impact_errors, sum(max(sample.errors, count_errors(sample.error_codes)) for sample in samples))
 
 
 def _find_longest_block_s(impact: ClientImpact, window: Period) -> float:
@@ -168,6 +176,7 @@ def add_restart(series: ScenarioMeasurement, restart: ScenarioMeasurement) -> Sc
         reverted_s=series.reverted_s + restart.reverted_s,
         lowest_ops=min(lowest_rates, default=None),
         errors=series.errors + restart.errors,
+        all_errors=series.all_errors + restart.all_errors,
         error_codes=sum_error_codes([series.error_codes, restart.error_codes]),
         tool_down_s=series.tool_down_s + restart.tool_down_s,
         tool_failure=series.tool_failure or restart.tool_failure,

@@ -12,20 +12,23 @@ from console.faults.lab import Lab
 from console.faults.safety.single_points import list_servers_beside
 from console.faults.safety.sites import list_all_site_levels, list_site_levels
 from console.faults.safety.sql_redundancy import find_lost_sql_tier
+from console.model.checks import CheckResult, CheckStatus
 from console.model.cluster import Cluster
 from console.model.component import Role, format_names
 from console.model.fault import Refusal, TransientRefusal
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
+from console.model.results.checklist import Skip
 from console.model.results.scenario_text import OTHER_LOCATION_SUFFIX
 from console.model.servers.domains import Domain, describe_ambiguity, normalize_domain_name
 from console.model.servers.locations import apply_hierarchy
 from console.model.servers.placement import Placement
 from console.model.session.session_api import RefusedError
+from console.suites.checks import DOCTOR_STEP, UNNAME_STEP, check_not_run, choose_skip
 from console.util.structs import replace
 
-from .results import ScenarioResult, ScenarioVerdict
+from .results import ScenarioResult
 from .scenarios import (
     ABSENCE_BY_SCOPE,
     DOMAIN_TYPE_BY_SCOPE,
@@ -38,10 +41,9 @@ from .scenarios import (
     list_all_targets,
     list_level,
     list_targets,
+    name_location,
 )
 
-# Refusals that mean the platform cannot inject this fault. Any other refusal stops the whole test.
-_UNSUPPORTED_CODES = (RefusalCode.UNAVAILABLE, RefusalCode.NOT_HERE, RefusalCode.SHARED_NETWORK)
 _NEXT_STEP_BY_ROLE = {
     Role.PD: "Run three or five PD members, spread so that no host or zone has a majority.",
     Role.STORE: "Label the stores, and set location-labels in PD. `chaos-console spof` lists what is exposed.",
@@ -130,7 +132,7 @@ def _describe_unknown_location(location: str, domains: Sequence[Domain]) -> str:
     names = [domain.name for domain in domains]
     if ambiguity := describe_ambiguity(name, names):
         return f"{location}: {ambiguity}"
-    known = ", ".join(dict.fromkeys(domain.title.replace(" ", "=", 1) for domain in domains)) or "none"
+    known = ", ".join(dict.fromkeys(name_location(domain) for domain in domains)) or "none"
     return f"no selected scenario has the location {location!r} (available: {known})"
 
 
@@ -154,7 +156,7 @@ async def _plan_locations(
 ) -> list[PlannedScenario]:
     """Plan the widest level. If one of its locations cannot be lost, add a run on the widest that can."""
     widest = await _plan_scenario(harness, variants[0], quorums, duration_s)
-    if widest.result is None or widest.result.verdict is ScenarioVerdict.SKIP:
+    if widest.result is None or widest.result.skip:
         return [widest]
     for variant in variants:
         excluded = set(variant.excluded)
@@ -177,7 +179,7 @@ async def _plan_scenario(
     cluster = harness.session.cluster
     targets = list_all_targets(scenario, cluster)
     if not targets:
-        return _decide(scenario, None, ScenarioVerdict.SKIP, f"Not applicable: {ABSENCE_BY_SCOPE[scenario.scope]}.")
+        return _skip(scenario, Skip.NOT_APPLICABLE, ABSENCE_BY_SCOPE[scenario.scope])
 
     # The cluster must survive the loss of any target, not just the one that the test would pick.
     groups = _split_restart(scenario, targets)
@@ -190,17 +192,15 @@ async def _plan_scenario(
     targets = [target for target in targets if is_in_reach(target.servers, cluster)]
     if not targets:
         next_step = "Run the test from the namespace, project or inventory that has those servers."
-        explanation = f"Not run: {_describe_out_of_reach(out_of_reach)}."
-        return _decide(scenario, None, ScenarioVerdict.SKIP, explanation, next_step, is_untestable=True)
+        return _skip(scenario, Skip.UNAVAILABLE, _describe_out_of_reach(out_of_reach), next_step)
 
     refusal = await _preview(harness, scenario, targets[0], duration_s)
     if refusal is None or refusal.code is RefusalCode.QUORUM:  # Lagging replicas may catch up before the run.
         return PlannedScenario(scenario, targets[0], out_of_reach=out_of_reach)
-    if refusal.code in _UNSUPPORTED_CODES:
-        explanation = f"Not run: {refusal.reason}."
-        next_step = "Run `chaos-console doctor` to see what this fault requires."
-        return _decide(scenario, None, ScenarioVerdict.SKIP, explanation, next_step, is_untestable=True)
-    raise RefusedError(f"{refusal.code}: {refusal.reason}")
+    skip = choose_skip(refusal)
+    if skip is Skip.REFUSED:  # This stops the whole test.
+        raise RefusedError(f"{refusal.code}: {refusal.reason}")
+    return _skip(scenario, skip, refusal.reason, DOCTOR_STEP if skip is Skip.UNAVAILABLE else "")
 
 
 def _name_fully(target: ScenarioTarget, cluster: Cluster) -> str:
@@ -237,7 +237,7 @@ async def _find_design_failure(
             if refusal is None or refusal.code is not RefusalCode.QUORUM:
                 continue
         explanation = f"Not run, because it would lose quorum: {loss.describe(target.title)}."
-        return _decide(scenario, target, ScenarioVerdict.FAIL, explanation, _NEXT_STEP_BY_ROLE[loss.role])
+        return _decide(scenario, target, CheckStatus.FAIL, explanation, _NEXT_STEP_BY_ROLE[loss.role])
 
     return None if scenario.scope is Scope.EVERY_SERVER else _find_sql_loss(harness, scenario, targets)
 
@@ -251,7 +251,7 @@ def _find_sql_loss(harness: RunHarness, scenario: Scenario, targets: list[Scenar
                 f"Not run, because SQL clients could not fail over: {target.title} {relation} {product} server."
             )
             next_step = f"Run {product} servers in at least two locations, behind a load balancer with health checks."
-            return _decide(scenario, target, ScenarioVerdict.FAIL, explanation, next_step)
+            return _decide(scenario, target, CheckStatus.FAIL, explanation, next_step)
 
     # The fault would spare an unmanaged proxy, and the user's clients may know other addresses.
     address = harness.settings.sql.address
@@ -260,7 +260,7 @@ def _find_sql_loss(harness: RunHarness, scenario: Scenario, targets: list[Scenar
         if beside and beside.issubset(target.servers) and scenario.scope in DOMAIN_TYPE_BY_SCOPE:
             explanation = f"Not run: losing {target.title} would also take down the SQL endpoint {address}."
             next_step = "Run proxies in two locations behind a virtual IP or load balancer, and pass that as --sql."
-            return _decide(scenario, target, ScenarioVerdict.INCONCLUSIVE, explanation, next_step, is_untestable=True)
+            return _decide(scenario, target, CheckStatus.UNKNOWN, explanation, next_step)
     return None
 
 
@@ -275,21 +275,25 @@ async def _preview(
 
 
 def _decide(
-    scenario: Scenario,
-    target: ScenarioTarget | None,
-    verdict: ScenarioVerdict,
-    explanation: str,
-    next_step: str = "",
-    *,
-    is_untestable: bool = False,
+    scenario: Scenario, target: ScenarioTarget, status: CheckStatus, explanation: str, next_step: str
 ) -> PlannedScenario:
+    check = CheckResult("topology-survives", status, explanation, next_step, label="not run", is_final=True)
     result = ScenarioResult(
-        name=scenario.name,
-        verdict=verdict,
-        explanation=explanation,
-        next_step=next_step,
-        target=target.title if target else "",
-        servers=target.servers if target else (),
-        is_untestable=is_untestable,
+        name=scenario.name, checks=(check,), target=target.title, location=target.location, servers=target.servers
     )
     return PlannedScenario(scenario, target, result)
+
+
+def _skip(scenario: Scenario, skip: Skip, reason: str, next_step: str = "") -> PlannedScenario:
+    explanation = f"Not {'applicable' if skip is Skip.NOT_APPLICABLE else 'run'}: {reason}."
+    result = ScenarioResult(name=scenario.name, checks=(check_not_run(explanation, next_step),), skip=skip)
+    return PlannedScenario(scenario, None, result)
+
+
+def require_scenario(planned: PlannedScenario) -> PlannedScenario:
+    """Return the plan of a scenario that the user named, which the test cannot pass without."""
+    result = planned.result
+    if result is None or result.skip is not Skip.NOT_APPLICABLE:
+        return planned
+    checks = (check_not_run(result.reason, UNNAME_STEP),)
+    return replace(planned, result=replace(result, skip=Skip.UNAVAILABLE, checks=checks))

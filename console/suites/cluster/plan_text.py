@@ -12,7 +12,6 @@ from console.util.formatting import join_words
 from .plan import PlannedScenario
 from .results import ClusterReport
 from .scenarios import DOMAIN_TYPE_BY_SCOPE, TARGET_ROLE_BY_SCOPE, Scenario, Scope
-from .summary import describe_assumption
 
 
 def list_facts(report: ClusterReport) -> list[tuple[str, str]]:
@@ -26,6 +25,15 @@ def list_facts(report: ClusterReport) -> list[tuple[str, str]]:
     if assumption := describe_assumption(report):
         facts.append(("Assumes", assumption))
     return facts + [("Warning", warning) for warning in report.warnings]
+
+
+def describe_assumption(report: ClusterReport) -> str:
+    """State the client timeout that the verdicts assume. Empty for RawKV, whose clients all have timeouts."""
+    if not report.through_sql:
+        return ""
+    if report.client_timeout_s is None:
+        return "SQL clients have no read timeout (--client-timeout sets one)"
+    return f"SQL clients time out after {report.client_timeout_s:g}s (--client-timeout)"
 
 
 def list_cautions(report: ClusterReport, plan: Sequence[PlannedScenario]) -> list[str]:
@@ -45,7 +53,7 @@ def list_cautions(report: ClusterReport, plan: Sequence[PlannedScenario]) -> lis
 
 def describe_step(planned: PlannedScenario) -> str:
     if planned.result is not None:
-        return f"{planned.result.verdict.value}: {planned.result.explanation}"
+        return f"{planned.result.verdict}: {planned.result.explanation}"
     if planned.scenario.command is not None:
         return f"run {planned.scenario.command.summary}"
     target = planned.target

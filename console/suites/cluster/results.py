@@ -1,20 +1,16 @@
-"""The results of `cluster test`, which the terminal, JSON, JUnit and HTML outputs all render."""
+"""The results of `cluster test`, as they are measured. `document.py` turns them into the saved result."""
 
 from __future__ import annotations
 
 import math
-from enum import StrEnum
 from functools import partial
 
 from msgspec import Struct, field
 
-from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
-from console.model.exit_codes import ExitCode
+from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactType
-from console.model.labeled_enum import LabeledEnum
-from console.model.result_summary import Advice
-from console.model.results.checklist import ScenarioChart
+from console.model.results.checklist import ScenarioChart, Skip, Tested
 from console.model.sql.error_codes import ErrorCodes
 from console.monitor.impact.recovery import Bounds
 from console.suites.proxy_advice import SqlProxy
@@ -26,40 +22,10 @@ REPORTS_FOLDER = "cluster-tests"  # in the data directory
 DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
 
 
-class ScenarioVerdict(StrEnum):
-    """The verdict on one scenario, best first."""
-
-    SKIP = "SKIP"
-    PASS = "PASS"  # noqa: S105
-    INCONCLUSIVE = "INCONCLUSIVE"
-    FAIL = "FAIL"
-
-
-VERDICT_BY_STATUS = {
-    CheckStatus.PASS: ScenarioVerdict.PASS,
-    CheckStatus.UNKNOWN: ScenarioVerdict.INCONCLUSIVE,
-    CheckStatus.FAIL: ScenarioVerdict.FAIL,
-}
-STATUS_BY_VERDICT = {verdict: status for status, verdict in VERDICT_BY_STATUS.items()}
-
-
-class OverallVerdict(LabeledEnum):
-    PASS = "PASS"  # noqa: S105
-    PARTIAL = "PARTIAL", "PASS WITH GAPS"  # every testable scenario passed
-    INCONCLUSIVE = "INCONCLUSIVE"
-    FAIL = "FAIL"
-
-
-class DataVerdict(StrEnum):
-    """The consistency check's verdict on acknowledged writes."""
-
-    INTACT = "intact"
-    VIOLATED = "violated"
-    NOT_CHECKED = "not-checked"
-
-
 class DataResult(Struct, frozen=True):
-    verdict: DataVerdict = DataVerdict.NOT_CHECKED
+    """The consistency check's result on acknowledged writes."""
+
+    status: CheckStatus = CheckStatus.UNKNOWN
     detail: str = ""  # the violation, or why nothing was checked
     operations: int = 0
     history: str = ""  # the directory of the recorded history
@@ -96,6 +62,7 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
     hung_connections: tuple[int, int] | None = None  # how many of how many, if any hung until the revert
     slow_tail_s: float = 0.0  # the slowdown that directly followed the longest stall
+    all_errors: int = 0  # unlike `errors`, including those at the baseline rate and after the revert
     max_blocked_s: float = 0.0  # the longest TSO outage, if it also covered the adjacent time without probes
 
     @property
@@ -147,24 +114,46 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     """One run of a scenario, or the reason why it was not run."""
 
     name: str
-    verdict: ScenarioVerdict
-    explanation: str  # one sentence
-    next_step: str = ""
-    advice: Advice | None = None  # the cause and fix of a slow failover, if they are known
+    checks: tuple[CheckResult, ...]  # The first of the worst status decides.
+    skip: Skip | None = None
+    pass_explanation: str = ""  # What clients experienced, if every check passed.
     target: str = ""  # a server, or a domain such as `zone b`
+    location: str = ""  # See `ChecklistRow`, also for the next field.
+    command_id: str = ""
     servers: tuple[str, ...] = ()
     measurement: ScenarioMeasurement | None = None
     data: DataResult = DataResult()
     conditions: RunConditions = RunConditions()
     rollback: Outcome = Outcome.COMPLETE
-    is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
-    is_unreached: bool = False  # the test stopped before it
     duration_s: float = 0.0
     command: CommandResult | None = None
     forced_restarts: tuple[str, ...] = ()  # a sentence for each server that did not restart gracefully
     chart: ScenarioChart | None = None
-    checks: tuple[CheckResult, ...] = ()
     repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
+
+    @property
+    def decisive(self) -> CheckResult:
+        return merge_results(self.checks)
+
+    @property
+    def status(self) -> CheckStatus | None:
+        """None if it was skipped."""
+        return None if self.skip else self.decisive.status
+
+    @property
+    def verdict(self) -> str:
+        return "SKIP" if self.status is None else self.status.label
+
+    @property
+    def reason(self) -> str:
+        """One sentence on its verdict."""
+        return self.pass_explanation or self.decisive.explanation
+
+    @property
+    def explanation(self) -> str:
+        """The reason, and the cause of a failure if it is known."""
+        advice = self.decisive.advice
+        return f"{self.reason} {advice.why}" if advice and advice.why else self.reason
 
 
 class ClusterReport(Struct, kw_only=True):
@@ -180,6 +169,8 @@ class ClusterReport(Struct, kw_only=True):
     servers: list[ServerRow] = field(default_factory=list)
     proxy: SqlProxy = SqlProxy()
     workload: str = ""
+    tested: Tested = Tested()
+    failed_requests: int = 0  # in every attempt
     runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
     stop_reason: str = ""  # why scenarios were left out
     record: str = ""  # the path of the recording
@@ -196,35 +187,10 @@ class ClusterReport(Struct, kw_only=True):
         """Add this test's cluster and recording to the commands in a result's next steps."""
         complete = partial(self.shell.complete_commands, record=self.record)
         checks = tuple(replace(check, next_step=complete(check.next_step)) for check in result.checks)
-        return replace(result, next_step=complete(result.next_step), checks=checks)
+        return replace(result, checks=checks)
 
     def list_runs(self, name: str) -> list[ScenarioResult]:
         return [run for run in self.runs if run.name == name]
-
-    def count(self, verdict: ScenarioVerdict) -> int:
-        """Return the number of scenarios whose worst run has the given verdict. A repeated scenario counts once."""
-        return sum(scenario.verdict is verdict for scenario in self.scenarios)
-
-    @property
-    def status(self) -> CheckStatus:
-        """The merged status of the runs that could be tested. A test that stopped early cannot pass."""
-        tested = [run for run in self.runs if run.verdict is not ScenarioVerdict.SKIP and not run.is_untestable]
-        results = [CheckResult(run.name, STATUS_BY_VERDICT[run.verdict]) for run in tested]
-        if self.stop_reason:
-            results.append(CheckResult("test-completed", CheckStatus.UNKNOWN))
-        return merge_results(results).status
-
-    @property
-    def verdict(self) -> OverallVerdict:
-        """The overall verdict. Scenarios that do not apply to the topology do not affect it."""
-        if self.status is CheckStatus.PASS and any(run.is_untestable for run in self.runs):
-            return OverallVerdict.PARTIAL
-        return OverallVerdict(VERDICT_BY_STATUS[self.status].value)
-
-    @property
-    def exit_code(self) -> ExitCode:
-        """The exit code of a test that was not interrupted."""
-        return choose_exit_code(self.status, (run.rollback for run in self.runs))
 
 
 def _rank_run(run: ScenarioResult) -> tuple[int, bool, bool, float]:
@@ -232,5 +198,5 @@ def _rank_run(run: ScenarioResult) -> tuple[int, bool, bool, float]:
     recovery_s = 0.0
     if run.measurement is not None:
         recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")
-    is_unreverted = run.rollback is not Outcome.COMPLETE
-    return list(ScenarioVerdict).index(run.verdict), is_unreverted, run.data.verdict is DataVerdict.VIOLATED, recovery_s
+    severity = [None, *CheckStatus].index(run.status)
+    return severity, run.rollback is not Outcome.COMPLETE, run.data.status is CheckStatus.FAIL, recovery_s

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import shlex
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 
@@ -45,6 +47,13 @@ class Scenario(Struct, frozen=True):
     domains: tuple[Domain, ...] = ()  # The hosts or sites of one level. By default, all hosts or zones.
     excluded: frozenset[str] = frozenset()  # The titles of those that must not be the target.
     command: LoadCommand | None = None  # Runs instead of a fault.
+
+    @property
+    def command_id(self) -> str:
+        """A digest of the command. It is slow and short, so that it does not help to guess a password in it."""
+        if self.command is None:
+            return ""
+        return hashlib.scrypt(shlex.join(self.command.words).encode(), salt=b"during", n=2**14, r=8, p=1, dklen=4).hex()
 
 
 SCENARIOS = (
@@ -94,6 +103,7 @@ class ScenarioTarget(Struct, frozen=True):
     selector: str
     servers: tuple[str, ...]
     unlocated: tuple[str, ...] = ()  # Servers that may also be in this host or zone, but have no known location.
+    location: str = ""  # The `--location` value of a host or zone.
 
 
 def get_selectable_name(name: str) -> str:
@@ -133,7 +143,9 @@ def list_all_targets(
         for domain in domains:
             unlocated -= domain.servers
         return [
-            ScenarioTarget(domain.title, domain.selector, _sort(domain.servers), _sort(unlocated))
+            ScenarioTarget(
+                domain.title, domain.selector, _sort(domain.servers), _sort(unlocated), name_location(domain)
+            )
             for domain in domains
             if domain.title not in scenario.excluded
         ]
@@ -146,6 +158,11 @@ def list_all_targets(
         rates = {name: min(rate, tied_rate) for name, rate in rates.items()}
     names.sort(key=lambda name: (rates.get(name, 0.0), _count_leaders(name, cluster)), reverse=True)
     return [ScenarioTarget(name, name, (name,)) for name in names]
+
+
+def name_location(domain: Domain) -> str:
+    """Return the `--location` value that selects a host or zone, such as `zone=b`."""
+    return f"{domain.label or domain.type}={domain.name}"
 
 
 def list_level(scenario: Scenario, cluster: Cluster) -> tuple[Domain, ...]:

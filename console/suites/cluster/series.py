@@ -8,16 +8,18 @@ from console.experiments.runs.harness import RunHarness
 from console.model.checks import CheckStatus
 from console.model.fault import TransientRefusal
 from console.model.injections.refusal_code import RefusalCode
+from console.model.results.checklist import Skip
+from console.suites.checks import check_not_run
 from console.suites.crash_ledger import CrashLedger
 from console.suites.progress import Phase, ProgressListener
 from console.suites.series import Series
 from console.util.structs import replace
 
-from .checks import OUTAGE_CHECKS, judge_run
+from .checks import judge_run
 from .conditions import list_condition_warnings
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
-from .results import ClusterReport, ScenarioResult, ScenarioVerdict
+from .results import ClusterReport, ScenarioResult
 from .rows import build_row
 from .scenarios import Scenario
 from .setup import list_warnings
@@ -90,13 +92,12 @@ class _ScenarioSeries(Series[Scenario]):
         finally:
             duration_s = self._harness.clock.now() - self._began
             result = replace(judge_run(evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart)
-            has_started = evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
+            has_started = evidence.fault is not None or result.status is CheckStatus.FAIL
+            self._report.failed_requests += result.measurement.all_errors if result.measurement else 0
             if has_started or not evidence.is_interrupted:
                 self._report.runs[self._run_index :] = [self._report.complete_commands(result)]
 
-        # A later attempt must not replace an outage that a source has measured.
-        has_outage = any(each.name in OUTAGE_CHECKS and each.status is not CheckStatus.PASS for each in result.checks)
-        lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not (result.is_untestable or has_outage)
+        lacks_evidence = result.status is CheckStatus.UNKNOWN and not any(each.is_final for each in result.checks)
         # One late response can also cause a quorum refusal.
         is_quorum_refusal = evidence.refusal is not None and evidence.refusal.code is RefusalCode.QUORUM
         is_transient_refusal = is_quorum_refusal or isinstance(evidence.refusal, TransientRefusal)
@@ -107,8 +108,8 @@ class _ScenarioSeries(Series[Scenario]):
 
     def end_step(self, step: Scenario) -> None:
         result = self._report.runs[-1]
-        is_in_result = result.verdict in (ScenarioVerdict.FAIL, ScenarioVerdict.INCONCLUSIVE)
-        self.progress.report(result.verdict.value, step.name if is_in_result else result.explanation)
+        is_in_result = result.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN)
+        self.progress.report(result.verdict, step.name if is_in_result else result.explanation)
 
     async def finish(self) -> None:
         session = self._harness.session
@@ -126,5 +127,5 @@ class _ScenarioSeries(Series[Scenario]):
 
 
 def _build_unreached_result(scenario: Scenario) -> ScenarioResult:
-    explanation = "Not run: the test stopped early."
-    return ScenarioResult(name=scenario.name, verdict=ScenarioVerdict.SKIP, explanation=explanation, is_unreached=True)
+    checks = (check_not_run("Not run: the test stopped early."),)
+    return ScenarioResult(name=scenario.name, checks=checks, skip=Skip.UNREACHED, command_id=scenario.command_id)

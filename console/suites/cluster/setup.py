@@ -9,6 +9,7 @@ from console.experiments.runs.harness import RunHarness
 from console.faults.cross_platform.builtin_load import read_builtin_load
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
 from console.faults.pd.slow_store_eviction import describe_any_eviction
+from console.model.clients import builtin_load
 from console.model.clients.builtin_load import LoadRequest
 from console.model.component import Role
 from console.model.consistency import CheckRequest
@@ -95,6 +96,14 @@ def describe_workload(harness: RunHarness) -> str:
     if tool is not None:
         return tool.command.without_time_limit().redacted
     return find_running_workload(harness) or "the built-in workload"
+
+
+def identify_workload(harness: RunHarness) -> str:
+    """Describe the workload without its endpoint, so that the same load in another lab has the same description."""
+    if harness.session.load_tool is not None or find_running_workload(harness):
+        return describe_workload(harness)
+    rate = harness.session.builtin_load.default_rate
+    return f"built-in {builtin_load.describe_workload(harness.settings.load.workload, rate)}"
 
 
 async def start_workload(harness: RunHarness, client_timeout_s: float | None) -> str:

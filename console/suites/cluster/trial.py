@@ -190,6 +190,7 @@ class ScenarioTrial(Trial):
         evidence = self.evidence
         cluster = self.session.cluster
         evidence.target = target.title
+        evidence.location = target.location
         evidence.servers = tuple(name for name in target.servers if name in cluster.instances)
         if self._is_restart:
             return

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import statistics
 
+from console.model.advice import Advice
+from console.model.checks import Duration
 from console.model.fault import Outcome
-from console.model.result_summary import REVERT_STEP, Advice, ResultSummary
+from console.model.result_summary import REVERT_STEP, ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow
 from console.model.session.listed_rows import ComparisonRow
 from console.reports.run_comparison import OUTAGE_METRIC, RECOVERY_METRIC, WRITE_STALL_METRIC, Metric
@@ -30,9 +32,8 @@ _SUFFIX_BY_CHANGE = {True: " (better)", False: " (worse)", None: ""}
 def build_row(name: str, run: StoredRun) -> ChecklistRow:
     """Return the progress row of one run. It has no verdict of its own, because only the comparison is judged."""
     figure = "-" if run.outage_s is None else format_outage(run.outage_s)
-    return ChecklistRow(
-        name=name, figure=figure, figure_s=run.outage_s, verdict="done", chart=build_run_chart(run.facts)
-    )
+    measured = None if run.outage_s is None else Duration.exactly(run.outage_s)
+    return ChecklistRow(name=name, figure=figure, measured=measured, is_finished=True, chart=build_run_chart(run.facts))
 
 
 def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
@@ -44,7 +45,7 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
     steps = [] if is_improved else [_NEXT_STEP_BY_VERDICT[report.verdict]]
     summary = ResultSummary(
         status=status,
-        verdict=f"{status.label}: {reason}",
+        reason=reason,
         data=f"baseline {_describe_data(report.baseline)}; candidate {_describe_data(report.candidate)}",
         advice=(_build_advice(report),),
         next_steps=tuple(steps if report.rollback is Outcome.COMPLETE else [REVERT_STEP, *steps]),
@@ -78,7 +79,9 @@ def add_comparison(checklist: Checklist, report: TuningReport) -> Checklist:
 
 def _build_side(side: TuningSide, metric: Metric) -> ChecklistRow:
     values = metric.list_values(side.runs)
-    row = ChecklistRow(name=side.name, verdict="done", clients="not measured", runs=tuple(run.id for run in side.runs))
+    row = ChecklistRow(
+        name=side.name, is_finished=True, clients="not measured", runs=tuple(run.id for run in side.runs)
+    )
     if not values:
         return row
     caption = f"{side.median_run.outage or 'No client outage'} in the median run."
@@ -89,15 +92,15 @@ def _build_side(side: TuningSide, metric: Metric) -> ChecklistRow:
     return replace(
         row,
         figure=format_outage(median_s, metric),
-        figure_s=median_s,
-        columns=(
+        measured=Duration.exactly(median_s),
+        extra_cells=(
             (
                 "range",
                 f"{spread} in {pluralize(len(values), 'run')}",
             ),
         ),
         clients=_describe_clients(side),
-        summary=ResultSummary(status=None, verdict=f"MEDIAN RUN: {caption}"),
+        reason=caption,
         chart=build_run_chart(side.median_run.facts),
     )
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from itertools import chain, pairwise
 
-from console.model.checks import CheckResult, CheckStatus
+from console.model.advice import Advice
+from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.impact_periods import Source
-from console.model.result_summary import Advice, ResultSummary
+from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow, Facts, ScenarioChart
 from console.model.view import ChartMark, Mode
 from console.ui.styled_text import EMPTY_LINE, Line, fit_words, join_ends, line, measure_width, pad, wrap_after
@@ -95,15 +95,14 @@ def draw_conclusion(result: Checklist, columns: int) -> list[Line]:
     if summary is None:
         return []
     facts = [("Clients", summary.client_impact), ("Data", "" if summary.data_label else summary.data), *result.facts]
+    facts.append(("Errors", result.describe_other_failures()))
     return stack(_draw_checks(result.checks, columns), _draw_explanation(facts, summary, columns))
 
 
 def draw_notes(result: Checklist, columns: int) -> list[Line]:
     summary = result.summary
-    data = ""
-    if summary is not None and summary.data_label:  # The banner already shows the label.
-        data = re.sub(rf"^{re.escape(summary.data_label)} \((.*)\)$", r"\1", summary.data)
-    return draw_facts([("Data", data), *result.notes], columns, "dim")
+    data = summary.data if summary is not None and summary.data_label else ""  # The banner shows the label.
+    return draw_facts([("Data", data), *result.notes, ("Report", result.page)], columns, "dim")
 
 
 def _draw_checks(checks: Sequence[CheckResult], columns: int) -> list[Line]:
@@ -148,16 +147,16 @@ def _draw_advice(advice: Advice, columns: int) -> dict[str, list[Line]]:
 
 def draw_row_page(row: ChecklistRow, columns: int, height: int, setup: Facts = ()) -> list[Line]:
     """Draw everything that is known about one row, including the checks that passed."""
-    summary = row.summary
     measured = ", ".join(f"{title}: {text}" for title, text in row.columns)
     explanations = {check.explanation for check in row.checks}
-    details = [("Details", each) for each in (measured, *row.details) if each not in explanations]
-    if summary is None:
+    details = [("Details", each) for each in (measured, *row.details, *row.diagnostics) if each not in explanations]
+    if not row.reason:
         return draw_facts([("Status", row.state), ("Outage", row.figure), *details], columns)
+    summary = row.summarize()
     facts = [("Clients", summary.client_impact), ("Data", summary.data)]
     lines = fold_lines(stack(_draw_verdict(summary, columns), _draw_explanation(facts, summary, columns)), columns)
-    reason = summary.reason.rstrip(".").lower()
-    checks = [replace(each, explanation="") if reason in each.explanation.lower() else each for each in row.checks]
+    decisive = merge_results(row.checks)  # The verdict already has its explanation.
+    checks = [replace(each, explanation="") if each is decisive else each for each in row.checks if not row.skip]
     rest = stack(_draw_checks(checks, columns), fold_lines(draw_facts([*details, *setup], columns, "dim"), columns))
     chart = draw_throughput(row.chart, columns, max(MIN_CHART_ROWS, height - len(lines) - len(rest) - 2))
     return stack(lines, chart, rest)
@@ -168,7 +167,7 @@ def draw_open_checks(row: ChecklistRow, columns: int) -> list[Line]:
     names = [
         f"{GLYPH_BY_STATUS[each.status]} {each.name}" for each in row.checks if each.status is not CheckStatus.PASS
     ]
-    return draw_prose(", ".join(names), columns, STYLE_BY_STATUS[row.status])
+    return [] if row.skip else draw_prose(", ".join(names), columns, STYLE_BY_STATUS[row.status])
 
 
 def draw_throughput(chart: ScenarioChart | None, columns: int, height: int) -> list[Line]:

@@ -87,14 +87,15 @@ def _draw_clients(row: ChecklistRow) -> Line:
 
 
 def _draw_bar(row: ChecklistRow, result: Checklist, width: int) -> Line:
-    if row.figure_s is None:
+    if row.measured is None:
         return EMPTY_LINE
+    seconds = row.measured.seconds
     style = choose_row_style(row) if row.status else "accent"
-    full, half = divmod(round(2 * width * min(1.0, max(0.0, row.figure_s / result.scale_s))), 2)
+    full, half = divmod(round(2 * width * min(1.0, max(0.0, seconds / result.scale_s))), 2)
     cells = [(glyph, style) for glyph in ("━" * full + "╸" * half).ljust(width)]
     if result.limit_s:
-        cells[round(width * LIMIT_POSITION)] = ("┿", style) if row.figure_s > result.limit_s else ("│", "faint")
-    if row.figure_s > result.scale_s:
+        cells[round(width * LIMIT_POSITION)] = ("┿", style) if seconds > result.limit_s else ("│", "faint")
+    if seconds > result.scale_s:
         cells[-1] = ("▶", style)
     return merge_spans(cells)
 

@@ -45,7 +45,7 @@ def draw_for_terminal(result: Checklist, columns: int) -> list[Line]:
     """Draw a result. Details and notes come first, so that the verdict stays visible on a short terminal."""
     details = []
     for row in result.ranked_rows:
-        texts = list(row.details)
+        texts = [*row.details, *row.diagnostics]
         if result.find_reason(row) and row.status in (CheckStatus.FAIL, CheckStatus.UNKNOWN):
             texts.insert(0, result.find_reason(row))
         if texts:

@@ -16,7 +16,7 @@ from textual.reactive import reactive
 from textual.screen import Screen
 from textual.widget import Widget
 
-from console.model.results.checklist import Checklist
+from console.model.results.checklist import Checklist, Skip
 from console.model.session.session_api import RefusedError
 from console.model.session.tasks import Task, TaskPlan
 from console.model.view import DrillEntry, View
@@ -55,7 +55,7 @@ def _label_rerun(key: Key, checklist: Checklist | None) -> Key:
         return key
     if checklist.can_rerun_with_fix:
         return replace(key, label="rerun with fix")
-    return replace(key, label="run the rest") if any(row.is_unreached for row in checklist.rows) else key
+    return replace(key, label="run the rest") if any(row.skip is Skip.UNREACHED for row in checklist.rows) else key
 
 
 def _list_modes(view: View) -> tuple[bool, ...]:

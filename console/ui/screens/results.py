@@ -125,8 +125,8 @@ class ResultPages(TextListing):
     def build_rows(self, columns: int) -> list[Row]:
         result = self.checklist
         if (row := result.find_row(self.page)) is not None:
-            if row.summary is not None and not result.is_running:  # The summary page has the advice.
-                row = replace(row, summary=replace(row.summary, advice=()))
+            if not result.is_running:  # The summary page has the advice.
+                row = replace(row, advice=())
             return [Row(each) for each in draw_row_page(row, columns, self.body_height, result.setup)]
         if self.cursor not in self.names:
             self.cursor = next(iter(self.names), "")
@@ -160,7 +160,7 @@ class ResultPages(TextListing):
     def _draw_selection(self, columns: int, height: int, note_rows: int) -> list[Line]:
         """Draw the selected row's explanation, which takes priority over the notes, and its chart, which does not."""
         row = self.checklist.find_row(self.cursor)
-        if row is None or row.summary is None:
+        if row is None or not row.reason:
             return []
         name = line((f"{row.name}  ", choose_row_style(row) if row.status else "strong"))
         reason = self.checklist.find_reason(row)
@@ -224,7 +224,8 @@ class ResultsScreen(ConsoleScreen):
         super().watch_view(old, new)
 
     def _list_commands(self) -> list[str]:
-        summary = (self.checklist.find_row(self._pages.page) or self.checklist).summary
+        row = self.checklist.find_row(self._pages.page)
+        summary = self.checklist.summary if row is None else row.summarize()
         return [] if summary is None else summary.list_commands()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:

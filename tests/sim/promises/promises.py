@@ -47,6 +47,7 @@ GUARANTEES = (
     Promise(revert_checkers.check_faults_are_accepted, 30),
     Promise(checkers.check_secrecy, 10),
     Promise(verdict_checkers.check_near_misses, 2),
+    Promise(verdict_checkers.check_recovery_bounds, 2),
     Promise(verdict_checkers.check_long_disruptions, 2),
     Promise(verdict_checkers.check_passes_are_tested, 2),
     Promise(verdict_checkers.check_lost_writes, 2),

@@ -64,6 +64,15 @@ def check_near_misses(history: History, _setup: Setup) -> Iterator[str]:
             yield trial.judge("PASS")
 
 
+def check_recovery_bounds(history: History, _setup: Setup) -> Iterator[str]:
+    """The recovery check fails by itself if no request was served in time. Other checks may not always cover for it."""
+    for trial in _list_trials(history):
+        if trial.is_late and trial.is_undisturbed and not trial.is_partial:
+            check = next(each for each in trial.scenario["checks"] if each["name"] == "failover-within-rto")
+            has_passed = check["status"] == "pass"
+            yield f"the recovery check passed after {trial.disruption_s:.0f}s" if has_passed else KEPT
+
+
 def check_long_disruptions(history: History, _setup: Setup) -> Iterator[str]:
     """Nor is a later recovery, even if only some requests hang while the others are served."""
     for trial in _list_trials(history):

@@ -12,6 +12,8 @@ from console.suites.app.faults import APPLICATION_FAULTS
 from console.suites.app.result import FaultTrial
 from console.suites.app.series import ApplicationTest
 
+from .judging import choose_code
+
 
 async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_start=lambda _: None) -> list[FaultTrial]:
     async with open_virtual_session(1, application=ApplicationSettings(url, verify=verify)) as session:
@@ -26,5 +28,5 @@ async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_st
         runs = await list_runs(db)
         assert not [run.why for run in runs if run.why.startswith("inconclusive")]  # The status is shown beside it.
         codes = {run.id: run.facts["exit_code"] for run in runs}
-        assert codes == {trial.run: trial.exit_code for trial in trials if trial.run}
+        assert codes == {trial.run: choose_code(trial) for trial in trials if trial.run}
         return trials

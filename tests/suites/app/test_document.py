@@ -35,4 +35,4 @@ def test_hung_request_is_counted_from_the_marked_cluster_recovery():
     assert row.chart.marks == ((hang.began, "cluster recovered"),)
     assert label_period(hang) == "a request hung >30s"
     assert "the probe's own limit" in row.details[0]
-    assert row.summary.data == "not checked"
+    assert row.data == "not checked"

@@ -26,6 +26,7 @@ from console.suites.app.result import Survival
 from tests.support.results import format_session
 from tests.ui.map_reading import read_map
 
+from .judging import choose_code
 from .simulated_runs import play_faults
 
 pytestmark = pytest.mark.thorough
@@ -39,7 +40,7 @@ def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
     assert store.longest_stall_s > 5  # It has to wait for an election.
     assert leader.longest_stall_s > 5
     assert restart.reason == "requires a scratch lab"  # Only a disposable cluster may be stopped entirely.
-    assert restart.exit_code == ExitCode.OK
+    assert choose_code(restart) == ExitCode.OK
 
 
 def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:

@@ -28,7 +28,6 @@ from console.model.application import (
 from console.model.clients.reads import READER, ROUND_KIND
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.lag import describe_lag, measure_lag
@@ -37,12 +36,12 @@ from console.suites.app.advice import list_advice
 from console.suites.app.checks import judge_trial
 from console.suites.app.faults import APPLICATION_FAULTS
 from console.suites.app.recovery import ProbeBaseline
-from console.suites.app.result import FaultTrial, Survival, choose_exit_code
+from console.suites.app.result import FaultTrial, Survival
 from console.suites.evidence import Evidence
 from tests.monitor.impact.clusters import summarize
 from tests.support.impact import measure_impact
 
-from .judging import evaluate_trial
+from .judging import choose_code, evaluate_trial
 
 FAULT_BY_NAME = {fault.name: fault for fault in APPLICATION_FAULTS}
 PAUSE = FAULT_BY_NAME["pd-leader-pause"]
@@ -198,7 +197,7 @@ def test_unrecovered_cluster_is_inconclusive() -> None:
 
     assert trial.verdict == Survival.NOT_JUDGED
     assert trial.cluster_back_s is None
-    assert trial.exit_code == ExitCode.NOT_RUN
+    assert choose_code(trial) == ExitCode.NOT_RUN
     assert not list_advice([trial])
 
 
@@ -215,29 +214,8 @@ def test_panic_is_reported_even_if_app_survives() -> None:
 
     assert trial.verdict == Survival.SURVIVED
     assert trial.panics == ("panic: a",)
-    assert trial.exit_code == ExitCode.OK
+    assert choose_code(trial) == ExitCode.OK
     assert "the app panicked" in list_advice([trial])[0]
-
-
-SURVIVED = FaultTrial("a", Survival.SURVIVED)
-SKIPPED = FaultTrial("a", Survival.SKIPPED)
-INCONCLUSIVE = FaultTrial("a", Survival.NOT_JUDGED)
-LATE = FaultTrial("a", Survival.LATE)
-PARTLY_REVERTED = FaultTrial("a", Survival.NOT_JUDGED, rollback=Outcome.PARTIAL)
-
-
-@pytest.mark.parametrize(
-    ("trials", "code"),
-    [
-        ([SURVIVED, SKIPPED], ExitCode.OK),
-        ([SKIPPED], ExitCode.NOT_RUN),
-        ([SURVIVED, INCONCLUSIVE], ExitCode.NOT_RUN),
-        ([INCONCLUSIVE, LATE], ExitCode.CHECK_FAILED),
-        ([LATE, PARTLY_REVERTED], ExitCode.ROLLBACK),
-    ],
-)
-def test_worst_exit_code_wins_and_all_skipped_does_not_pass(trials: list[FaultTrial], code: ExitCode) -> None:
-    assert choose_exit_code(trials) == code
 
 
 def test_app_lag_is_reported_after_the_cluster_has_recovered() -> None:
@@ -312,12 +290,12 @@ def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_clust
 
 @pytest.mark.parametrize(
     ("uses_cluster", "are_stores_idle", "code"),
-    [(None, True, ExitCode.NOT_RUN), (True, True, ExitCode.OK), (None, False, ExitCode.OK)],
+    [(None, True, ExitCode.NOT_RUN), (True, True, ExitCode.OK), (None, False, ExitCode.NOT_RUN)],
     ids=["use unknown, stores idle", "use proven, stores idle", "use unknown, stores busy"],
 )
-def test_idle_stores_prevent_pass_unless_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
+def test_app_passes_only_if_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
-    assert judge(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle).exit_code == code
+    assert choose_code(judge(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)) == code
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ from console.workloads.app.verify_command import VerifyAttempt, VerifyCommand
 from tests.experiments.stored_runs import load_experiment
 from tests.support.results import format_result, format_session
 
+from .judging import choose_code
 from .simulated_runs import play_faults
 
 VERIFIED_APP = ApplicationSettings("sim:healthy", verify="audit")
@@ -118,7 +119,7 @@ def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, mo
 
     assert [trial.verdict for trial in trials] == ["survived", "verify failed", "survived"]
     assert [trial.data.status for trial in trials] == ["passed", "failed", "still failing"]
-    assert [trial.exit_code for trial in trials] == [ExitCode.OK, ExitCode.CHECK_FAILED, ExitCode.OK]
+    assert [choose_code(trial) for trial in trials] == [ExitCode.OK, ExitCode.CHECK_FAILED, ExitCode.OK]
     assert not trials[-1].stalls, "the pause for the verify command is no outage"
 
     # The printed result names the fault and fits into 80 columns.
@@ -162,7 +163,7 @@ def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monke
     verify = FakeVerify(monkeypatch, is_after_first_fault, seconds=usual_s, failure=TIMEOUT)
     (trial,) = verify.play(tmp_path, "pd-leader-transfer")
     assert trial.data.status == status
-    assert trial.exit_code == code
+    assert choose_code(trial) == code
     assert trial.data.shows_damage is False
 
 

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from console.model.application import Period
+from console.model.checks import CheckStatus
 from console.model.load_tool import LoadToolState, ToolPhase
+from console.model.results import verdict
+from console.model.results.verdict import Verdict
 from console.suites.cluster.checks import judge_run
+from console.suites.cluster.document import add_report
 from console.suites.cluster.evidence import ScenarioEvidence
 from console.suites.cluster.hung_requests import RequestWaits
 from console.suites.cluster.measurement import add_rejoin, measure_fault
-from console.suites.cluster.results import DataResult, DataVerdict
+from console.suites.cluster.results import DataResult
 from console.suites.cluster.scenarios import SCENARIOS
 from console.util.structs import replace
 from tests.monitor.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
 from tests.support.impact import measure_impact
+from tests.ui.checklists import RUNNING
 
-INTACT = DataResult(DataVerdict.INTACT)
+INTACT = DataResult(CheckStatus.PASS)
 
 
 def measure(percents, *, errors=(), early_errors=0, capacity=0.5, fault_s=None, latency_ms=1.0, downtimes=()):
@@ -42,6 +47,10 @@ def judge(measurement, scenario="tidb-kill", **facts):
         "crashes": (),
         "data": INTACT,
         "target_requests_per_s": 50,
-        "waits": RequestWaits(is_observed=True),
+        "waits": RequestWaits(is_observed=True, longest_s=1),
     }
     return judge_run(ScenarioEvidence(measurement=measurement, **defaults | facts))
+
+
+def judge_report(report) -> Verdict:
+    return verdict.judge([add_report(RUNNING, report)])

@@ -7,10 +7,11 @@ import math
 import pytest
 
 from console.faults.cross_platform.process import PROBABLY_KILLED
+from console.model.checks import CheckStatus
 from console.model.fault import Injection, Target
 from console.monitor.impact.recovery import Bounds
 from console.suites.cluster.hung_requests import RequestWaits
-from console.suites.cluster.results import CommandResult, DataVerdict, RunConditions, ScenarioResult
+from console.suites.cluster.results import CommandResult, RunConditions, ScenarioResult
 from console.util.structs import replace
 from tests.suites.cluster.builders import INTACT, judge, measure
 
@@ -122,8 +123,8 @@ CASES_BY_CHECK = {
         ({"command": replace(COMMAND, exit_code=-9)}, "fail", "exit code -9"),
     ],
     "data-intact": [
-        ({"verdict": DataVerdict.NOT_CHECKED}, "unknown", "the check did not finish"),
-        ({"verdict": DataVerdict.VIOLATED, "detail": "key 7."}, "fail", "reordered: key 7. Keep"),
+        ({"status": CheckStatus.UNKNOWN}, "unknown", "the check did not finish"),
+        ({"status": CheckStatus.FAIL, "detail": "key 7."}, "fail", "reordered: key 7. Keep"),
     ],
     "trial-completed": [
         ({"is_interrupted": True}, "unknown", "interrupted"),
@@ -164,19 +165,19 @@ def test_recovery_time_includes_hung_requests(facts, recovery_s, longest_wait_s,
 )
 def test_failover_advice_requires_a_missed_rto(facts: dict, has_advice: bool) -> None:
     result = judge_with(**TIDB_PAUSE, is_storage_available=True, **facts)
-    assert (result.advice is not None) == has_advice
+    assert (result.decisive.advice is not None) == has_advice
     assert ("clients stayed on a failed TiDB server" in result.explanation) == has_advice
 
 
 def test_lost_write_is_reported_before_an_unverified_revert() -> None:
     restart = Injection("x1", "lab", "restart", (Target("tikv0", "c0", "tikv0", ""),), note=PROBABLY_KILLED)
-    result = judge_with(injections=[restart], verdict=DataVerdict.VIOLATED)
+    result = judge_with(injections=[restart], status=CheckStatus.FAIL)
     assert result.explanation.startswith("Acknowledged writes were lost")
     assert result.forced_restarts == (f"tikv0 {PROBABLY_KILLED} during its restart.",)
 
 
 def test_interruption_is_reported_before_the_unchecked_data_that_it_causes() -> None:
-    assert judge_with(is_interrupted=True, verdict=DataVerdict.NOT_CHECKED).explanation == "The run was interrupted."
+    assert judge_with(is_interrupted=True, status=CheckStatus.UNKNOWN).explanation == "The run was interrupted."
 
 
 @pytest.mark.parametrize(
@@ -185,10 +186,10 @@ def test_interruption_is_reported_before_the_unchecked_data_that_it_causes() -> 
         ({}, True),
         ({"is_voteless": False}, False),
         ({"is_interrupted": True}, False),
-        ({"verdict": DataVerdict.VIOLATED}, False),
+        ({"status": CheckStatus.FAIL}, False),
     ],
 )
 def test_target_without_voters_explains_only_unchecked_data(facts: dict, is_untestable: bool) -> None:
-    result = judge_with(**{"is_voteless": True, "verdict": DataVerdict.NOT_CHECKED, **facts})
-    assert result.is_untestable == is_untestable
-    assert ("holds voters" in result.next_step) == is_untestable
+    result = judge_with(**{"is_voteless": True, "status": CheckStatus.UNKNOWN, **facts})
+    assert result.decisive.is_final == is_untestable
+    assert ("holds voters" in result.decisive.next_step) == is_untestable

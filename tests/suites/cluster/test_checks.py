@@ -13,6 +13,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
+from console.model.checks import CheckResult, CheckStatus
 from console.model.fault import LEFT_OUT, Injection, Outcome, Revert
 from console.model.load_tool import ToolDowntime, ToolFailure
 from console.model.platform import load_traits
@@ -20,9 +21,8 @@ from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
 from console.suites.cluster.document import add_report
 from console.suites.cluster.hung_requests import RequestWaits
-from console.suites.cluster.junit import build_cluster_suite
 from console.suites.cluster.measurement import add_restart
-from console.suites.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
+from console.suites.cluster.results import ClusterReport, DataResult, ScenarioResult
 from console.suites.cluster.rows import build_row
 from console.suites.proxy_advice import SqlProxy
 from console.util.structs import replace
@@ -63,7 +63,7 @@ def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
     """Servers without a zone label stay up, so the test may not have taken down the whole zone."""
     judgment = judge(measure([0] * 5 + [100] * 25), unlocated=("pd0", "pd1"))
     assert judgment.verdict == "INCONCLUSIVE"
-    assert judgment.is_untestable is True
+    assert judgment.decisive.is_final is True
     assert "pd0" in judgment.explanation
 
 
@@ -72,7 +72,7 @@ def test_fault_that_left_out_servers_is_not_a_plain_pass(left_out, verdict) -> N
     injection = Injection("0a", "lab", "kill", (), undo={LEFT_OUT: left_out})
     revert = Revert("0a", "kill", "", Outcome.COMPLETE, "")
     judgment = judge(measure([0] * 5 + [100] * 25), injections=[injection], reverts=[revert])
-    assert (judgment.verdict, judgment.is_untestable) == (verdict, bool(left_out))
+    assert (judgment.verdict, judgment.decisive.is_final) == (verdict, bool(left_out))
     assert all(name in judgment.explanation for name in left_out)
 
 
@@ -80,7 +80,7 @@ def test_fault_that_left_out_servers_is_not_a_plain_pass(left_out, verdict) -> N
     ("data", "crashes", "unrecovered", "verdict"),
     [
         (INTACT, (), "", "INCONCLUSIVE"),
-        (DataResult(DataVerdict.VIOLATED, "7 is missing"), (), "", "FAIL"),
+        (DataResult(CheckStatus.FAIL, "7 is missing"), (), "", "FAIL"),
         (INTACT, CRASHES, "", "FAIL"),
         (INTACT, (), "tikv1 is down", "FAIL"),
     ],
@@ -109,9 +109,9 @@ def test_recovery_ends_with_the_last_interruption() -> None:
 def test_lasting_errors_fail_at_full_throughput_and_name_the_proxy() -> None:
     measurement = measure([100] * 60, errors=[5] * 60)
     judgment = judge(measurement, sql_targets=("tidb0",), is_storage_available=True)
-    assert judgment.verdict is ScenarioVerdict.FAIL
+    assert judgment.verdict == "FAIL"
     assert "clients stayed on a failed TiDB server" in judgment.explanation
-    assert "health checks" in judgment.next_step
+    assert "health checks" in judgment.decisive.next_step
 
 
 def test_proxy_is_not_blamed_unless_storage_is_known_to_be_available() -> None:
@@ -145,7 +145,7 @@ def test_rejoin_is_reported_apart_from_the_outage() -> None:
         ([0] * 5 + [100] * 25, {"data": DataResult(detail="no consent")}, "INCONCLUSIVE", "not checked: no consent"),
         ([0] * 5 + [100] * 25, {"crashes": CRASHES}, "FAIL", "tikv1 crashed"),
         ([0] * 5 + [100] * 25, {"unrecovered": "tidb0 is down"}, "FAIL", "did not recover"),
-        ([100] * 30, {"data": DataResult(DataVerdict.VIOLATED, "7 is missing")}, "FAIL", "7 is missing"),
+        ([100] * 30, {"data": DataResult(CheckStatus.FAIL, "7 is missing")}, "FAIL", "7 is missing"),
     ],
 )
 def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) -> None:
@@ -262,15 +262,13 @@ def test_reports_keep_outside_text_as_text() -> None:
     result = ScenarioResult(
         name="zone-kill",
         chart=CHART,
-        verdict=ScenarioVerdict.FAIL,
-        explanation="zone <script>a</script> is late.",
-        next_step="Run `<b>`.",
+        checks=(
+            CheckResult("failover-within-rto", CheckStatus.FAIL, "zone <script>a</script> is late.", "Run `<b>`."),
+        ),
         measurement=measure([0] * 40),
     )
     report = ClusterReport(project="<i>", mode="LIVE", began_wall=0.0, rto_s=30, runs=[result])
-    results = Results(
-        "cluster test", suite=build_cluster_suite("cluster test", report), document=add_report(RUNNING, report)
-    )
+    results = Results("cluster test", document=add_report(RUNNING, report))
     page = build_page(results)
 
     assert "<script>" not in page
@@ -292,7 +290,7 @@ def test_advice_for_stuck_clients_fits_the_load_balancer(platform, has_tiproxy, 
         is_storage_available=True,
         proxy=SqlProxy(has_tiproxy=has_tiproxy, balancer_advice=load_traits(platform).balancer_advice),
     )
-    assert balancer in judgment.next_step
+    assert balancer in judgment.decisive.next_step
 
 
 @pytest.mark.parametrize(
@@ -306,3 +304,10 @@ def test_only_failed_writes_miss_the_rto(gap_s, unwritten_s, verdict) -> None:
 def test_stall_and_slow_tail_are_reported_separately() -> None:
     result = judge(measure([0] * 12 + [50] * 8 + [100] * 20))
     assert result.explanation.startswith("Clients stalled for 12s and were slow for another 8s")
+
+
+@pytest.mark.parametrize(("wait_s", "verdict"), [(0.0, "INCONCLUSIVE"), (3.0, "PASS")])
+def test_hung_tidb_server_must_have_held_up_a_request(wait_s: float, verdict: str) -> None:
+    """A proxy can move every session of a light workload away before a request hangs, which proves nothing."""
+    waits = RequestWaits(is_observed=True, longest_s=wait_s)
+    assert judge(measure([100] * 60), "tidb-partition", sql_targets=("tidb0",), waits=waits).verdict == verdict

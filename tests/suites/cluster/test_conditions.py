@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from console.suites.cluster.conditions import HostWatch, check_baseline, list_condition_warnings
-from console.suites.cluster.results import RunConditions
+from console.suites.cluster.conditions import HostWatch, check_baseline, check_drift
+from console.suites.cluster.results import ClusterReport, RunConditions
 from console.util.structs import replace
 from tests.monitor.impact.clusters import build_cluster
 
-from .builders import judge, measure
+from .builders import judge, judge_report, measure
 
 OVERLOADED = RunConditions(overload="the host is overloaded")
 
@@ -58,7 +58,7 @@ def test_overload_does_not_excuse_an_outage_that_ends_after_the_rto() -> None:
 
 def test_sparse_baseline_cannot_pass() -> None:
     result = judge(measure([100] * 30), conditions=RunConditions("the baseline is too sparse", "Run more."))
-    assert (result.verdict, result.next_step) == ("INCONCLUSIVE", "Run more.")
+    assert (result.verdict, result.decisive.next_step) == ("INCONCLUSIVE", "Run more.")
 
 
 @pytest.mark.parametrize(
@@ -66,16 +66,18 @@ def test_sparse_baseline_cannot_pass() -> None:
     [
         ([95, 90, 85], None),
         ([50, 50, 100], None),
-        ([95, 50, 40], "throughput has not returned since 2: 40 ops/s, against 100 at the start of the test"),
+        ([95, 50, 40], "Throughput has not returned since 2: 40 ops/s, against 100 at the start of the test."),
     ],
 )
-def test_lasting_drop_is_reported(settled_ops: list[int], warning: str | None) -> None:
+def test_lasting_drop_is_inconclusive(settled_ops: list[int], warning: str | None) -> None:
     measurement = measure([100] * 30)
     runs = [
         replace(judge(replace(measurement, settled_ops=ops)), name=str(number))
         for number, ops in enumerate(settled_ops, 1)
     ]
-    assert list_condition_warnings(runs) == ([warning] if warning else [])
+    assert [check.explanation for check in check_drift(runs)] == ([warning] if warning else [])
+    report = ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=runs)
+    assert judge_report(report).exit_code == (6 if warning else 0)
 
 
 @pytest.mark.parametrize(

@@ -11,18 +11,22 @@ from console.model.application import Period
 from console.model.checks import CheckResult, CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.results.checklist import Skip
+from console.model.results.verdict import judge
 from console.reports.results import Results, build_junit
 from console.suites.cluster.document import add_report
-from console.suites.cluster.junit import build_cluster_suite
 from console.suites.cluster.measurement import measure_fault
-from console.suites.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
+from console.suites.cluster.results import ClusterReport, DataResult, ScenarioResult
 from tests.monitor.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
 from tests.support.impact import measure_impact
 from tests.ui.checklists import RUNNING
 
+from . import builders
+
 
 def build_report(verdict: str, **fields) -> ClusterReport:
-    run = ScenarioResult(name="store-kill", verdict=ScenarioVerdict(verdict), explanation="Why.", **fields)
+    status = next(each for each in CheckStatus if each.label == verdict)
+    run = ScenarioResult(name="store-kill", checks=(CheckResult("failover-within-rto", status, "Why."),), **fields)
     return ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=[run])
 
 
@@ -30,7 +34,8 @@ def test_json_keeps_its_keys() -> None:
     ops_per_second = [0] * 10 + [100] * 20  # from the injection at FAULT_AT: a 10s outage in a 30s fault
     impact = measure_impact(build_cluster(ops_per_second), DURING_FAULT)
     measurement = measure_fault(impact, Period(FAULT_AT, FAULT_AT + 30), baseline_ops=100, capacity=0.5)
-    data = to_data(build_report("PASS", measurement=measurement), page=None, exit_code=0)
+    report = build_report("PASS", measurement=measurement)
+    data = to_data(report, add_report(RUNNING, report), exit_code=0)
     (scenario,) = data["scenarios"]
 
     assert data.keys() >= {"project", "mode", "rto_s", "workload", "servers"}
@@ -65,16 +70,16 @@ def test_json_keeps_its_keys() -> None:
         ("PASS", {}, "system-out", ExitCode.OK),
         ("FAIL", {}, "failure", ExitCode.CHECK_FAILED),
         ("INCONCLUSIVE", {}, "error", ExitCode.NOT_RUN),
-        ("INCONCLUSIVE", {"is_untestable": True}, "skipped", ExitCode.NOT_RUN),
-        ("SKIP", {}, "skipped", ExitCode.NOT_RUN),
+        ("INCONCLUSIVE", {"skip": Skip.UNAVAILABLE}, "error", ExitCode.NOT_RUN),
+        ("INCONCLUSIVE", {"skip": Skip.NOT_APPLICABLE}, "skipped", ExitCode.NOT_RUN),
         ("FAIL", {"rollback": Outcome.PARTIAL}, "error", ExitCode.ROLLBACK),
     ],
     ids=["passed", "failed", "inconclusive", "setup cannot test it", "nothing ran", "failed revert outranks failure"],
 )
 def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
-    report = build_report(verdict, **fields)
+    result = add_report(RUNNING, build_report(verdict, **fields))
 
-    junit = build_junit(Results("cluster test", suite=build_cluster_suite("cluster test", report)))
+    junit = build_junit(Results("cluster test", document=result))
 
     scenario, overall = fromstring(junit).iter("testcase")
 
@@ -82,15 +87,22 @@ def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields
     assert scenario.get("name") == "store-kill"
     assert scenario[0].tag == element
     assert overall.get("name") == "verdict"
-    assert report.exit_code == exit_code
-    # The verdict case has a child element only if the exit code is nonzero.
-    assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])
+    assert judge([result]).exit_code == exit_code
+    assert [each.get("type") for each in overall if each.tag != "system-out"] == (
+        [f"exit {exit_code}"] if exit_code else []
+    )
 
 
 def test_result_says_what_totals_and_storage_checks_cover() -> None:
-    checks = (CheckResult("reads-within-rto", CheckStatus.PASS),)
-    report = build_report("PASS", data=DataResult(DataVerdict.INTACT, operations=5), checks=checks)
-    report.runs.append(report.runs[0])
-    result = add_report(RUNNING, report)
+    run = builders.judge(builders.measure([100] * 40), data=DataResult(CheckStatus.PASS, operations=5))
+    result = add_report(RUNNING, ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=[run, run]))
     assert "10 operations checked in total" in result.summary.data
-    assert "not client requests" in result.rows[0].checks[0].explanation
+    assert "not client requests" in next(e.explanation for e in result.rows[0].checks if e.name == "reads-within-rto")
+
+
+def test_row_counts_errors_at_the_baseline_rate_and_after_the_revert() -> None:
+    errors = [5] + [0] * 44 + [2] + [0] * 14
+    run = builders.judge(builders.measure([100] * 60, errors=errors, fault_s=40))
+    report = ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=[run], failed_requests=10)
+    result = add_report(RUNNING, report)
+    assert (run.measurement.errors, result.rows[0].figures.errors, result.other_failures) == (5, 7, 3)

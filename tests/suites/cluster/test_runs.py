@@ -12,6 +12,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
+from console.model.checks import CheckStatus
 from console.model.consistency import CheckRequest
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -23,11 +24,13 @@ from console.session.clients.check_controller import CheckController
 from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.suites.cluster.plan import plan_test
-from console.suites.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
+from console.suites.cluster.results import ClusterReport
 from console.suites.cluster.rows import build_row
 from console.suites.cluster.scenarios import SCENARIOS
 from console.suites.cluster.series import run_scenarios
 from console.workloads.consistency.coverage import FaultCoverage
+
+from .builders import judge_report
 
 pytestmark = pytest.mark.thorough
 SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)  # 1s per tick
@@ -69,12 +72,11 @@ def test_healthy_cluster_survives_a_store_and_a_zone() -> None:
     report = run_test("store-kill", "zone-kill", "host-kill", stores=6, zones=3, regions=24)
 
     store, host, zone = report.scenarios
-    assert report.verdict == OverallVerdict.PASS
-    assert report.exit_code == ExitCode.OK
-    assert host.verdict == ScenarioVerdict.SKIP  # There is only one host.
+    assert judge_report(report).exit_code == ExitCode.OK
+    assert host.verdict == "SKIP"  # There is only one host.
     assert len(zone.servers) == 3  # 2 stores and 1 PD member
     for result in (store, zone):
-        assert (result.verdict, result.data.verdict) == (ScenarioVerdict.PASS, DataVerdict.INTACT)
+        assert (result.verdict, result.data.status) == ("PASS", CheckStatus.PASS)
         # Elections take about 10-20s. The fault is reverted only after 10s of stable service.
         assert 8 < result.measurement.outage_s <= result.measurement.recovery_s + 1 < 25
         assert result.measurement.recovery_s + 10 <= result.measurement.reverted_s
@@ -95,10 +97,10 @@ def test_slow_elections_fail_and_are_named() -> None:
     report = run_test("store-kill", raft=SLOW_ELECTIONS)
 
     (result,) = report.scenarios
-    assert report.exit_code == ExitCode.CHECK_FAILED
+    assert judge_report(report).exit_code == ExitCode.CHECK_FAILED
     assert result.measurement.recovery_s is None
     assert "Followers wait 60–120s before electing a new leader" in result.explanation
-    assert "experiment tune" in result.next_step
+    assert "experiment tune" in result.decisive.next_step
 
 
 def test_rto_decides_and_the_worst_run_counts() -> None:
@@ -106,20 +108,20 @@ def test_rto_decides_and_the_worst_run_counts() -> None:
     report = run_test("store-pause", rto_s=5, repeats=2)
     (worst,) = report.scenarios
     assert len(report.runs) == 2
-    assert worst.verdict == ScenarioVerdict.FAIL
+    assert worst.verdict == "FAIL"
     assert worst.measurement.recovery_s == max(run.measurement.recovery_s for run in report.runs)
 
 
 def test_zone_with_two_pd_members_fails_without_running() -> None:
     (result,) = run_test("zone-kill", stores=6, zones=2).scenarios
-    assert result.verdict == ScenarioVerdict.FAIL
+    assert result.verdict == "FAIL"
     assert result.measurement is None
     assert "zone a holds 2 of 3 PD members" in result.explanation
 
 
 def test_lost_write_fails_although_service_returns() -> None:
     (result,) = run_test("store-partition", bug=PlantedBug.LOST_WRITE).scenarios
-    assert (result.verdict, result.data.verdict) == (ScenarioVerdict.FAIL, DataVerdict.VIOLATED)
+    assert (result.verdict, result.data.status) == ("FAIL", CheckStatus.FAIL)
     assert result.measurement.recovery_s < 30
 
 
@@ -141,7 +143,7 @@ def test_fault_is_held_until_the_pd_leader_is_replaced(monkeypatch, is_replaced)
 
     (result,) = run_test("pd-leader-disk-hang").scenarios
 
-    assert result.verdict == ScenarioVerdict.PASS
+    assert result.verdict == "PASS"
     assert (result.measurement.reverted_s < 59) == is_replaced
 
 
@@ -157,8 +159,8 @@ def test_interrupt_keeps_a_lost_write() -> None:
     report = run_test("store-partition", on_step=interrupt_after("reverting", delay_s=19), bug=PlantedBug.LOST_WRITE)
     (result,) = report.scenarios
     assert report.stop_reason == "interrupted"
-    assert report.verdict == "FAIL"
-    assert result.data.verdict == DataVerdict.VIOLATED
+    assert judge_report(report).status.label == "FAIL"
+    assert result.data.status == CheckStatus.FAIL
 
 
 def test_interrupt_keeps_a_failed_revert(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -171,7 +173,7 @@ def test_interrupt_keeps_a_failed_revert(monkeypatch: pytest.MonkeyPatch) -> Non
     (result,) = report.scenarios
     assert result.verdict == "FAIL"
     assert result.rollback == Outcome.FAILED
-    assert report.exit_code == ExitCode.ROLLBACK
+    assert judge_report(report).exit_code == ExitCode.ROLLBACK
 
 
 def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
@@ -233,7 +235,7 @@ def test_nothing_is_injected_if_the_data_check_cannot_start(monkeypatch: pytest.
     steps = []
     report = run_test("store-kill", "store-pause", on_step=lambda step, *_: steps.append(step))
 
-    assert report.exit_code == ExitCode.NOT_RUN
+    assert judge_report(report).exit_code == ExitCode.NOT_RUN
     assert "access denied" in report.stop_reason
     assert "injected" not in steps
 
@@ -255,7 +257,7 @@ def test_eviction_that_outlasts_the_test_is_reported() -> None:
 
 def test_rolling_restart_evicts_leaders_and_has_no_outage() -> None:
     (result,) = run_test("rolling-restart").scenarios
-    assert result.verdict == ScenarioVerdict.PASS
+    assert result.verdict == "PASS"
     assert result.measurement.outage_s == 0
     assert len(result.servers) == 6  # 3 PD members and 3 stores
 
@@ -292,7 +294,7 @@ def fail_planning(monkeypatch: pytest.MonkeyPatch, error: PlatformError) -> None
 def test_unsupported_fault_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     fail_planning(monkeypatch, PlatformError("the host lacks nft"))
     (result,) = run_test("store-partition").scenarios
-    assert (result.verdict, result.explanation) == (ScenarioVerdict.SKIP, "Not run: the host lacks nft.")
+    assert (result.verdict, result.explanation) == ("SKIP", "Not run: the host lacks nft.")
 
 
 def test_unresponsive_host_stops_the_test_instead_of_being_skipped(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
+from console.model.checks import CheckStatus
 from console.model.crash import Crash, CrashLog
 from console.suites.cluster.hung_requests import RequestWaits
-from console.suites.cluster.results import ClusterReport, DataResult, DataVerdict, RunConditions
+from console.suites.cluster.results import ClusterReport, DataResult, RunConditions
 from console.suites.cluster.rows import build_row
 from console.util.structs import replace
 from tests.suites.cluster.builders import judge, measure
@@ -25,7 +26,7 @@ MISSING_FACTS = [
     {"waits": RequestWaits(is_observed=False)},
 ]
 BAD_FACTS = [
-    {"data": DataResult(DataVerdict.VIOLATED, "7 is missing")},
+    {"data": DataResult(CheckStatus.FAIL, "7 is missing")},
     {"target_requests_per_s": 0},
     {"unrecovered": "tidb0 is down"},
     {"waits": RequestWaits(is_observed=True, longest_s=60, hung_count=1)},
@@ -46,7 +47,7 @@ class Run:
         measurement = measure(self.percents, errors=self.errors, early_errors=self.early_errors, fault_s=FAULT_S)
         result = judge(replace(measurement, **self.probes), "tidb-pause", sql_targets=("tidb0",), **self.facts)
         row = build_row(result, ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30))
-        shows_timely_recovery = row.figure_s is not None and row.figure_s <= 30
+        shows_timely_recovery = row.measured is not None and row.measured.seconds <= 30
         assert shows_timely_recovery == (result.verdict == "PASS"), "the figure must agree with the verdict"
         return result.verdict
 
@@ -137,7 +138,7 @@ def hang_request(run: Run, random: Random) -> None:
 
 
 def stall_writes(run: Run, random: Random) -> None:
-    run.facts["data"] = DataResult(DataVerdict.INTACT, write_gap_s=random.uniform(30.1, 90))
+    run.facts["data"] = DataResult(CheckStatus.PASS, write_gap_s=random.uniform(30.1, 90))
 
 
 def stall_probes(run: Run, random: Random) -> None:

@@ -8,13 +8,14 @@ import msgspec
 import pytest
 
 from console.cli.main import cli
+from console.model.advice import Advice
 from console.model.application import Period
 from console.model.checks import CheckResult, CheckStatus
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
-from console.model.result_summary import INLINE_COMMAND, Advice
+from console.model.result_summary import INLINE_COMMAND
 from console.model.results.checklist import ScenarioChart
 from console.storage.checklists import read_checklist
-from console.suites.checklist import add_hang, limit_rerun_to_failures
+from console.suites.checklist import add_hang
 from console.suites.shell_options import ShellOptions
 from console.ui.results.result_lines import draw_open_checks, draw_result, draw_row_page, draw_throughput
 from console.ui.results.result_table import draw_rows
@@ -49,7 +50,13 @@ def test_released_result_keeps_its_advice_checks_and_charts(name, verdict):
     path = Path(__file__).parents[2] / "storage" / "results-0.9.0" / f"{name}.json"
     stored = json.loads(path.read_bytes())
     result = read_checklist(path)
-    assert set(list_leaves(stored)) <= set(list_leaves(msgspec.to_builtins(result)))
+    summaries = [result.summary, *(row.summarize() for row in result.rows)]
+    shown = [
+        [each.verdict, each.label, each.status, each.describe_data(), f"MEDIAN RUN: {each.reason}"]
+        for each in summaries
+    ]
+    converted = [msgspec.to_builtins(result), shown, [(row.verdict, row.columns) for row in result.rows], "Report"]
+    assert set(list_leaves(stored)) <= set(list_leaves(converted))
 
     text = " ".join(" ".join(map(get_plain_text, draw_result(result, 116, 40))).split())
     assert text.startswith(verdict)
@@ -62,13 +69,10 @@ def test_released_result_keeps_its_advice_checks_and_charts(name, verdict):
         assert all(check.name in page for check in row.checks)
 
 
-def list_leaves(value, path=()):
-    """Return the (path, value) pair of every scalar in a JSON document."""
-    if isinstance(value, list | tuple):
-        value = dict(enumerate(value))
-    if not isinstance(value, dict):
-        return [(path, value)]
-    return [leaf for key, child in value.items() for leaf in list_leaves(child, (*path, key))]
+def list_leaves(value):
+    """Return every scalar in a JSON document."""
+    children = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else None
+    return [value] if children is None else [leaf for child in children for leaf in list_leaves(child)]
 
 
 @pytest.mark.parametrize("columns", [1, 8, 20, 40])
@@ -123,10 +127,10 @@ def test_passed_checks_appear_only_in_the_details():
     assert "✓ is-pass" in join_lines(draw_row_page(row, 76, 30))
 
 
-@pytest.mark.parametrize("why", [FAILED_ROW.summary.reason, "The proxy has no health check."])
+@pytest.mark.parametrize("why", [FAILED_ROW.reason, "The proxy has no health check."])
 def test_terminal_gives_a_reason_once(why):
     result = replace(FAILED, summary=replace(FAILED.summary, advice=(Advice(why=why),)))
-    assert join_lines(draw_for_terminal(result, 120)).count(FAILED_ROW.summary.reason) == 1
+    assert join_lines(draw_for_terminal(result, 120)).count(FAILED_ROW.reason) == 1
 
 
 @pytest.mark.parametrize("columns", [76, 116, 156])
@@ -144,9 +148,10 @@ def test_small_chart_highlights_a_dip_only_with_client_impact(periods):
     assert any(style == "warn" for _, style in spans) == bool(periods)
 
 
-def test_advised_command_reruns_only_the_failures():
+def test_rerun_selects_the_failures_in_their_location():
     shell = ShellOptions(only=("store-kill", "tidb-pause"))
-    advice = Advice(commands=("chaos-console down", shell.format_command("cluster test")))
-    result = replace(FAILED, summary=replace(FAILED.summary, advice=(advice,)))
-    (limited,) = limit_rerun_to_failures(result, "cluster test", shell).summary.advice
-    assert limited.commands == ("chaos-console down", "chaos-console cluster test --only tidb-pause")
+    assert (
+        shell.select_failures(FAILED).format_command("cluster test") == "chaos-console cluster test --only tidb-pause"
+    )
+    zone = replace(FAILED, rows=(replace(FAILED_ROW, rerun_as="zone-kill", location="zone=b"),))
+    assert shell.select_failures(zone).format_command("test") == "chaos-console test --only zone-kill --location zone=b"

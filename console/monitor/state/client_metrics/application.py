@@ -124,10 +124,10 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
 
     # Failures before the app first became ready are not an outage.
     new_failures = []
-    new_timeouts = []
+    timeout_count = 0
     if before.last_pass is not None:
         new_failures = [t - age for age in report.failed]
-        new_timeouts = [t - age for age in report.timed_out]
+        timeout_count = len(report.timed_out)
 
     new_panics = [Panic(t, text) for text in report.panics]
     return ApplicationState(
@@ -148,7 +148,8 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         is_paused=report.paused,
         hangs=_add_hang(before.hangs, Period(t - report.hung_s, t)),
         sql_rounds=before.sql_rounds,
-        timeouts=(*before.timeouts, *new_timeouts)[-MAX_PROBES:],
+        error_count=before.error_count + len(new_failures) - timeout_count,
+        timeout_count=before.timeout_count + timeout_count,
     )
 
 
