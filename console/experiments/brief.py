@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Sequence
+from string.templatelib import Template
 from typing import NamedTuple
 
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
@@ -15,7 +17,7 @@ from console.storage.runs import StoredRun
 from console.util.finite_number import read_finite
 from console.util.formatting import format_utc, pluralize
 from console.util.input.shapes import read_list, read_mapping
-from console.util.safe_output import escape_markdown, strip_unprintable
+from console.util.markdown import build_list, join_lines, render_page
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # Shown if the experiment defines no abort conditions.
 
@@ -23,7 +25,6 @@ NOBODY_ON_CALL = "nobody is named in the file"
 NOTHING_KNOWN = "none known"
 RECENT_CHANGES_S = 7 * 86_400.0
 MAX_ISSUES = 8
-MAX_LINE_CHARS = 2000
 MAX_RUNS_SEARCHED = 50
 _BASELINE_MEASURES = (MeasureKey.THROUGHPUT, MeasureKey.LATENCY, MeasureKey.ERRORS, MeasureKey.COVERAGE, MeasureKey.CPU)
 
@@ -34,7 +35,7 @@ class KnownState(NamedTuple):
     baseline: str = ""
     issues: Sequence[str] = ()
     changes: Sequence[str] = ()
-    previous: Sequence[str] = ()  # Summary lines for earlier runs.
+    previous: Sequence[Template] = ()  # Summary lines for earlier runs.
 
 
 def build_brief(e: Experiment, known_state: KnownState | None) -> str:
@@ -43,77 +44,76 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
 
     limits = e.limits
     lines = [
-        f"# Brief: {e.title}",
-        "",
-        "## Context",
-        escape_markdown(e.description, MAX_LINE_CHARS),
-        f"Environment: {e.environment}. Type: {e.type}. Scope: {e.scope or 'not set'}.",
-        f"Steady state: latency < {limits.latency_ms:g}ms, errors < {limits.errors_percent:g}%, "
-        f"coverage {limits.coverage_percent:g}%.",
-        f"Baseline: {known_state.baseline or 'not measured yet; the run measures it first'}",
+        t"# Brief: {e.title}",
+        t"",
+        t"## Context",
+        t"{e.description}",
+        t"Environment: {e.environment}. Type: {e.type}. Scope: {e.scope or 'not set'}.",
+        t"Steady state: latency < {limits.latency_ms:g}ms, errors < {limits.errors_percent:g}%, "
+        t"coverage {limits.coverage_percent:g}%.",
+        t"Baseline: {known_state.baseline or 'not measured yet; the run measures it first'}",
         _format_context(e, "known_issues", known_state.issues),
         _format_context(e, "recent_changes", known_state.changes),
-        "",
-        "## Objective",
-        f"Confirm or reject the hypothesis within {e.duration_s:g}s of fault.",
-        "",
-        "## Hypothesis",
-        escape_markdown(e.hypothesis, MAX_LINE_CHARS),
-        "",
-        "## Failure Injection",
-        f"Target: {e.target}. Failure type: {e.failure_type}. "
-        f"Blast radius: at most {pluralize(e.max_targets, 'target')}.",
+        t"",
+        t"## Objective",
+        t"Confirm or reject the hypothesis within {e.duration_s:g}s of fault.",
+        t"",
+        t"## Hypothesis",
+        t"{e.hypothesis}",
+        t"",
+        t"## Failure Injection",
+        t"Target: {e.target}. Failure type: {e.failure_type}. "
+        t"Blast radius: at most {pluralize(e.max_targets, 'target')}.",
         *map(_format_step, e.method),
-        "",
-        "## Safety Constraints",
+        t"",
+        t"## Safety Constraints",
         *_list_safety_constraints(e),
-        "",
-        "## Files",
-        *(f"- {file}" for file in (*e.files, e.source)),
-        "",
-        "## Expected Output",
-        "report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
+        t"",
+        t"## Files",
+        build_list((*e.files, e.source)),
+        t"",
+        t"## Expected Output",
+        t"report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
+        build_list(map(_format_criterion, e.criteria or ["steady state holds again after the revert"])),
     ]
-    # Criteria skip redaction, which would mistake the number after `logged_secrets` for a secret. A valid criterion
-    # contains only a metric and a number.
-    criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
-    previous = ["", "## Previous Run", *known_state.previous] if known_state.previous else []
-    return "\n".join([*map(_escape_line, lines), *criteria, *map(_escape_line, previous)]) + "\n"
+    if known_state.previous:
+        lines += [t"", t"## Previous Run", *known_state.previous]
+    return render_page(join_lines(*lines))
 
 
-def _escape_line(line: str) -> str:
-    """Escape everything after the brief's own heading or list marker."""
-    marker = next((each for each in ("# ", "## ", "- ") if line.startswith(each)), "")
-    return marker + escape_markdown(line.removeprefix(marker), MAX_LINE_CHARS)
+def _format_criterion(criterion: str) -> Template:
+    """Format the metric and its limit as separate values, or the limit of `logged_secrets` would be redacted."""
+    metric, limit = re.split(r"(?=[<>=!]|$)", criterion, maxsplit=1)
+    return t"{metric}{limit}"
 
 
-def _format_context(experiment: Experiment, name: str, recorded: Sequence[str] = ()) -> str:
+def _format_context(experiment: Experiment, name: str, recorded: Sequence[str] = ()) -> Template:
     """Format one context field, with the entries in the file followed by the locally recorded ones."""
     entries = [*experiment.context.get(name, ()), *recorded]
-    return f"{CONTEXT_LABELS[name]}: {'; '.join(entries) or NOTHING_KNOWN}"
+    return t"{CONTEXT_LABELS[name]}: {'; '.join(entries) or NOTHING_KNOWN}"
 
 
-def _list_safety_constraints(experiment: Experiment) -> list[str]:
+def _list_safety_constraints(experiment: Experiment) -> list[Template]:
     lines = [
-        "Rollback: " + "; ".join(experiment.rollback_plan),
-        "Abort if: " + ("; ".join(experiment.abort_if) or DEFAULT_ABORT),
+        t"Rollback: {'; '.join(experiment.rollback_plan)}",
+        t"Abort if: {'; '.join(experiment.abort_if) or DEFAULT_ABORT}",
     ]
     if experiment.abort_after:
-        lines.append(f"Abort after the restore if: {'; '.join(experiment.abort_after)}")
+        lines.append(t"Abort after the restore if: {'; '.join(experiment.abort_after)}")
     if "monitoring" in experiment.context:
         lines.append(_format_context(experiment, "monitoring"))
-    lines.append(f"On call: {experiment.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.")
+    lines.append(t"On call: {experiment.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.")
     return lines
 
 
-def _format_step(step: Step) -> str:
+def _format_step(step: Step) -> Template:
     if not step.injects and not step.reverts:
         provider_type = step.raw.get("provider", {}).get("type")
-        return f"- {step.name}: a {provider_type} activity"
+        return t"- {step.name}: a {provider_type} activity"
     parameters = _list_parameters(step)
     if parameters:
-        return f"- {step.name}: {step.summary} with {parameters}"
-    return f"- {step.name}: {step.summary}"
+        return t"- {step.name}: {step.summary} with {parameters}"
+    return t"- {step.name}: {step.summary}"
 
 
 def _list_parameters(step: Step) -> dict[str, float]:
@@ -138,7 +138,7 @@ async def load_known_state(db: Database, experiment: Experiment, previous_run: s
         UnknownRunError: `previous_run` does not exist.
         StorageError: The database cannot be read.
     """
-    earlier_runs: list[str] = []
+    earlier_runs: list[Template] = []
     names = list(experiment.context.get("previous_runs", ()))
     if previous_run:
         names.append(previous_run)
@@ -149,7 +149,7 @@ async def load_known_state(db: Database, experiment: Experiment, previous_run: s
         elif name == previous_run:
             raise UnknownRunError(f"run {previous_run!r} not found")
         else:
-            earlier_runs.append(f"{name}: not stored on this host")
+            earlier_runs.append(t"{name}: not stored on this host")
 
     unresolved_tickets = await tickets.list_tickets(db, unresolved=True)
     live_first = sorted(unresolved_tickets, key=lambda ticket: ticket.mode != Mode.LIVE.value)
@@ -184,11 +184,11 @@ def _list_baseline_metrics(run: StoredRun) -> list[str]:
     return metrics
 
 
-def _describe_run(run: StoredRun) -> list[str]:
+def _describe_run(run: StoredRun) -> list[Template]:
     criteria = map(read_mapping, read_list(run.facts.get("criteria")))
     return [
-        f"{run.id}: {run.status}, {run.why}",
-        *(f"- {c.get('criterion')}, measured {c.get('actual')}" for c in criteria),
-        *(f"- recommended: {advice}" for advice in read_list(run.facts.get("advice"))),
-        f"- full report: {run.folder}",
+        t"{run.id}: {run.status}, {run.why}",
+        *(t"- {c.get('criterion')}, measured {c.get('actual')}" for c in criteria),
+        *(t"- recommended: {advice}" for advice in read_list(run.facts.get("advice"))),
+        t"- full report: {run.folder}",
     ]

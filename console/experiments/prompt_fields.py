@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
+from console.util.markdown import unescape
 from console.util.safe_output import clean_line
 
 MAX_LINES = 500
@@ -59,14 +60,16 @@ class PromptFields:
         lines = text.splitlines()
         self.is_cut = len(lines) > MAX_LINES
         for line in lines[:MAX_LINES]:
-            self._add_line(line[:MAX_LINE_LENGTH].replace("**", "").replace("`", ""))
+            self._add_line(line[:MAX_LINE_LENGTH])
 
-    def _add_line(self, line: str) -> None:
-        if heading := _HEADING.match(line):
-            self._start_heading(heading[1].strip(" #"))
+    def _add_line(self, source: str) -> None:
+        # Markers are matched before unescaping, because `\#` does not start a heading.
+        markup, line = (text.replace("**", "").replace("`", "") for text in (source, unescape(source)))
+        if heading := _HEADING.match(markup):
+            self._start_heading(line[heading.start(1) :].strip(" #"))
             return
 
-        if mark := _ITEM_MARK.match(line):
+        if mark := _ITEM_MARK.match(markup):
             text = line[mark.end() :].strip()
             depth = len(mark[1])
         else:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import statistics
 from collections.abc import Callable, Mapping, Sequence
+from string.templatelib import Template
 from typing import Any
 
 from msgspec import Struct
@@ -16,8 +17,8 @@ from console.model.results.run_values import BudgetPart
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
-from console.util.formatting import format_quantity, format_table_head, format_utc
-from console.util.safe_output import escape_markdown, escape_markdown_cell
+from console.util.formatting import format_quantity, format_utc
+from console.util.markdown import build_list, build_table, render_page
 
 SAME_SHARE = 0.1  # medians are equal if they differ by less than this fraction, or by less than SAME_S
 SAME_S = 0.5
@@ -202,36 +203,30 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
 
 def build_report(record: CampaignRecord) -> str:
     """Return the campaign report as Markdown."""
-    lines = []
-    for build_section in (_build_head, _build_budget, _build_matrix, _build_trend, _list_not_run, _build_rerun_section):
-        lines += build_section(record)
-    return "\n".join(lines) + "\n"
+    sections = (_build_head, _build_budget, _build_matrix, _build_trend, _list_not_run, _build_rerun_section)
+    return render_page(*(*build_section(record) for build_section in sections))
 
 
-def _build_head(record: CampaignRecord) -> list[str]:
+def _build_head(record: CampaignRecord) -> list[Template]:
     campaign = record.campaign
-    state = f"**{campaign.state.label.upper()}**"
+    state = t"**{campaign.state.label.upper()}**"
     if campaign.reason:
-        state += f", {escape_markdown(campaign.reason)}"
+        state += t", {campaign.reason}"
     period = format_utc(campaign.began_wall)
     if campaign.ended_wall:
         period += f" to {format_utc(campaign.ended_wall)}"
 
-    lines = [
-        f"# Campaign: {escape_markdown(campaign.title)}",
-        "",
-        f"{state}. {_describe_statuses(record)}; {_describe_rollbacks(record)}.",
-        "",
+    details = [
+        t"Campaign: `{campaign.id}`, {period}",
+        t"File: `{campaign.source}`, SHA-256 `{campaign.digest[:16]}`",
+        t"Cluster: {campaign.mode} `{campaign.project}`",
     ]
-    if record.outage:
-        lines += [f"**{escape_markdown(record.outage)}.**", ""]
-    lines += [
-        f"- Campaign: `{campaign.id}`, {period}",
-        f"- File: `{escape_markdown(campaign.source)}`, SHA-256 `{campaign.digest[:16]}`",
-        f"- Cluster: {campaign.mode} `{escape_markdown(campaign.project)}`",
-        "",
+    return [
+        t"# Campaign: {campaign.title}",
+        t"{state}. {_describe_statuses(record)}; {_describe_rollbacks(record)}.",
+        t"**{record.outage}.**" if record.outage else t"",
+        build_list(details),
     ]
-    return lines
 
 
 def _describe_statuses(record: CampaignRecord) -> str:
@@ -243,67 +238,57 @@ def _describe_statuses(record: CampaignRecord) -> str:
     )
 
 
-def _describe_rollbacks(record: CampaignRecord) -> str:
+def _describe_rollbacks(record: CampaignRecord) -> Template:
     for run in _list_runs(record, record.items):
         if run.rollback != "COMPLETE":
-            return f"rollback {run.rollback} in `{run.id}`"
+            return t"rollback {run.rollback} in `{run.id}`"
     unfinished_items = [item for item in record.items if item.run and record.find_run(item) is None]
     if unfinished_items:
-        return f"every rollback COMPLETE, except for {len(unfinished_items)} unfinished run(s)"
-    return "every rollback COMPLETE"
+        return t"every rollback COMPLETE, except for {len(unfinished_items)} unfinished run(s)"
+    return t"every rollback COMPLETE"
 
 
-def _build_budget(record: CampaignRecord) -> list[str]:
+def _build_budget(record: CampaignRecord) -> list[Template]:
     rows = []
     for part in list_spending(record):
         spent = format_quantity(part.spent, part.unit)
         allowed = "-" if part.allowed is None else format_quantity(part.allowed, part.unit)
-        rows.append(_join_cells([part.what.label, spent, allowed, part.share, part.how]))
-    lines = [
-        "## Budget",
-        "",
-        *format_table_head("part", "spent", "allowed", "share", "description"),
-        *rows,
-        "",
-    ]
+        rows.append((part.what.label, spent, allowed, part.share, part.how))
+    blocks = [t"## Budget", build_table(("part", "spent", "allowed", "share", "description"), rows)]
     slo = record.campaign.budget.slo
     if slo is None:
-        return lines
+        return blocks
     limits = slo.limits
     return [
-        *lines,
-        f"SLO: latency at most {limits.latency_ms:g}ms, errors at most {limits.errors_percent:g}%, coverage at least "
-        f"{limits.coverage_percent:g}%, throughput at least {slo.throughput_percent:g}% of the run's baseline. "
-        f"Excluded as unmeasured: {record.spent.blind_s:.0f}s.",
-        "",
+        *blocks,
+        t"SLO: latency at most {limits.latency_ms:g}ms, errors at most {limits.errors_percent:g}%, coverage at least "
+        t"{limits.coverage_percent:g}%, throughput at least {slo.throughput_percent:g}% of the run's baseline. "
+        t"Excluded as unmeasured: {record.spent.blind_s:.0f}s.",
     ]
 
 
-def _build_matrix(record: CampaignRecord) -> list[str]:
+def _build_matrix(record: CampaignRecord) -> list[Template]:
     axes: list[str] = []
     for item in record.items:
         axes += [axis for axis in item.axes if axis not in axes]
-    head = ["experiment", *axes, "status", "rollback", "outage (s)", "detection (s)", "recovery (s)", "run"]
-    rows = [_build_row(record, item, axes) for item in record.latest]
-    return ["## Matrix", "", *format_table_head(*head), *rows, ""]
+    titles = ["experiment", *axes, "status", "rollback", "outage (s)", "detection (s)", "recovery (s)", "run"]
+    return [t"## Matrix", build_table(titles, (_build_row(record, item, axes) for item in record.latest))]
 
 
-def _build_row(record: CampaignRecord, item: StoredItem, axes: Sequence[str]) -> str:
+def _build_row(record: CampaignRecord, item: StoredItem, axes: Sequence[str]) -> list[object]:
     run = record.find_run(item)
-    values = [escape_markdown_cell(str(item.axes.get(axis, ""))) for axis in axes]
+    values = [item.axes.get(axis, "") for axis in axes]
     if run is None:
-        run_id = f"`{item.run}`" if item.run else "-"
-        return _join_cells([escape_markdown_cell(item.name), *values, item.state.label, "-", "-", "-", "-", run_id])
-    status = label_status(run.status)
+        return [item.name, *values, item.state.label, "-", "-", "-", "-", t"`{item.run}`" if item.run else "-"]
     times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
-    return _join_cells([escape_markdown_cell(item.name), *values, status, run.rollback, *times, f"`{run.id}`"])
+    return [item.name, *values, label_status(run.status), run.rollback, *times, t"`{run.id}`"]
 
 
-def _build_trend(record: CampaignRecord) -> list[str]:
+def _build_trend(record: CampaignRecord) -> list[Template]:
     """Compare with earlier runs of the same experiment and mode. Simulated and live results are not comparable."""
     latest_runs = _list_runs(record, record.latest)
     if not latest_runs:
-        return ["## Trend", "", "no finished runs", ""]
+        return [t"## Trend", t"no finished runs"]
 
     rows = []
     for title in dict.fromkeys(run.experiment for run in latest_runs):
@@ -311,9 +296,9 @@ def _build_trend(record: CampaignRecord) -> list[str]:
         earlier = [run for run in record.earlier if run.experiment == title and run.mode == record.campaign.mode]
         for name, read_time in _TIME_READERS:
             cells = _compare_times(_list_times(earlier, read_time), _list_times(current, read_time))
-            rows.append(_join_cells([escape_markdown_cell(title), name, *cells]))
-    head = format_table_head("experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend")
-    return ["## Trend", "", *head, *rows, ""]
+            rows.append((title, name, *cells))
+    titles = ("experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend")
+    return [t"## Trend", build_table(titles, rows)]
 
 
 def _list_times(stored_runs: Sequence[StoredRun], read_time: _TimeReader) -> list[float]:
@@ -344,26 +329,22 @@ def describe_trend(before: float, now: float) -> str:
     return "better" if now < before else "worse"
 
 
-def _list_not_run(record: CampaignRecord) -> list[str]:
-    rows = []
+def _list_not_run(record: CampaignRecord) -> list[Template]:
+    items = []
     for item in record.items:
         if item.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING):
-            reason = f", {escape_markdown(item.reason)}" if item.reason else ""
-            rows.append(f"- {escape_markdown(item.label)}: {item.state.label}{reason}")
-    return ["## Skipped or Unfinished", "", *(rows or ["none: all runs completed"]), ""]
+            reason = f", {item.reason}" if item.reason else ""
+            items.append(t"{item.label}: {item.state.label}{reason}")
+    return [t"## Skipped or Unfinished", build_list(items) if items else t"none: all runs completed"]
 
 
-def _build_rerun_section(record: CampaignRecord) -> list[str]:
+def _build_rerun_section(record: CampaignRecord) -> list[Template]:
     campaign = record.campaign
-    lines = ["## Run Again", ""]
+    commands = []
     if campaign.state.resumable:
-        lines.append(f"- remaining runs: `chaos-console experiment campaign resume {campaign.id}`")
-    lines.append(f"- all runs: `chaos-console experiment campaign run {escape_markdown(shlex.quote(campaign.source))}`")
-    return lines
-
-
-def _join_cells(cells: Sequence[object]) -> str:
-    return "| " + " | ".join(str(c) for c in cells) + " |"
+        commands.append(t"remaining runs: `chaos-console experiment campaign resume {campaign.id}`")
+    commands.append(t"all runs: `chaos-console experiment campaign run {shlex.quote(campaign.source)}`")
+    return [t"## Run Again", build_list(commands)]
 
 
 def _format_seconds(value: float | None) -> str:

@@ -21,8 +21,9 @@ from msgspec import Struct
 
 from console.model.experiment import Run
 from console.model.results.run_values import RunEvent
-from console.util.formatting import format_table_head, format_utc
-from console.util.safe_output import clean_line, clean_lines, clean_structure, escape_markdown, escape_markdown_cell
+from console.util.formatting import format_utc
+from console.util.markdown import build_indented_code, build_list, build_numbered_list, build_table, render_page
+from console.util.safe_output import clean_lines, clean_structure
 
 ARCHIVE_NAME = "finding.tar.gz"
 EXPERIMENT_FILE = "experiment.yaml"
@@ -103,51 +104,35 @@ def write_archive(folder: Path, run: Run, experiment: Mapping[str, Any], command
 
 def build_summary(run: Run, command: str, evidence: Evidence) -> str:
     """Return the archive's README as Markdown."""
-    lines = [
-        f"# {escape_markdown(run.experiment.title)}",
-        "",
-        "## What happened",
-        "",
-        f"The run failed: {escape_markdown(run.why)}.",
-        "",
-    ]
-    for crash in run.crashes[:1]:
-        lines += [*(f"    {clean_line(line)}" for line in crash.log.excerpt), ""]
-    lines += ["## Expected behavior", "", escape_markdown(run.experiment.hypothesis), "", "## Versions", ""]
-    lines += format_table_head("server", "version")
-    lines += [
-        f"| {escape_markdown_cell(name, 100)} | {escape_markdown_cell(version, 100)} |"
-        for name, version in run.versions.items()
-    ]
-    lines += ["", f"Cluster: {run.mode.lower()}. Run with {escape_markdown(run.how)}.", ""]
-    lines += ["## Steps", "", f"The run started at {format_utc(run.began_wall)}.", ""]
-    steps = [mark for mark in run.marks if mark.what in _STEP_MARKS]
-    lines += [
-        f"{n}. At {m.t - run.start:.0f}s, {m.label}: {escape_markdown(m.message)}" for n, m in enumerate(steps, 1)
-    ]
-    lines += [
-        "",
-        "## How to reproduce",
-        "",
-        "Run this from this directory, against a disposable cluster:",
-        "",
-        f"    {command}",
-        "",
-    ]
-    lines += [
-        "## Files",
-        "",
-        f"- `{EXPERIMENT_FILE}` contains the fault schedule, and `report.md` all measurements.",
-        "- `settings/` contains each server's reported configuration, and `logs/` the tail of its log.",
+    versions = [(t"{name:.100}", t"{version:.100}") for name, version in run.versions.items()]
+    steps = [t"At {m.t - run.start:.0f}s, {m.label}: {m.message}" for m in run.marks if m.what in _STEP_MARKS]
+    files = [
+        t"`{EXPERIMENT_FILE}` contains the fault schedule, and `report.md` all measurements.",
+        t"`settings/` contains each server's reported configuration, and `logs/` the tail of its log.",
     ]
     if run.check is not None:
-        lines.append("- `history-*.jsonl` contains every client operation in Jepsen format.")
-    lines += [f"- Missing: {escape_markdown(gap)}" for gap in evidence.gaps]
-    lines += [
-        "",
-        "Secrets, hosts, addresses and home directories are redacted. Logs may still contain data keys.",
-    ]
-    return "\n".join(lines) + "\n"
+        files.append(t"`history-*.jsonl` contains every client operation in Jepsen format.")
+    files += [t"Missing: {gap}" for gap in evidence.gaps]
+    return render_page(
+        t"# {run.experiment.title}",
+        t"## What happened",
+        t"The run failed: {run.why}.",
+        build_indented_code(run.crashes[0].log.excerpt if run.crashes else ()),
+        t"## Expected behavior",
+        t"{run.experiment.hypothesis}",
+        t"## Versions",
+        build_table(("server", "version"), versions),
+        t"Cluster: {run.mode.lower()}. Run with {run.how}.",
+        t"## Steps",
+        t"The run started at {format_utc(run.began_wall)}.",
+        build_numbered_list(steps),
+        t"## How to reproduce",
+        t"Run this from this directory, against a disposable cluster:",
+        build_indented_code([command]),
+        t"## Files",
+        build_list(files),
+        t"Secrets, hosts, addresses and home directories are redacted. Logs may still contain data keys.",
+    )
 
 
 def _format_json(data: Any) -> str:

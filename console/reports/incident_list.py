@@ -6,9 +6,10 @@ import datetime
 from collections.abc import Sequence
 from itertools import groupby
 from statistics import median
+from string.templatelib import Template
 
 from console.util.formatting import pluralize
-from console.util.safe_output import escape_markdown_cell
+from console.util.markdown import build_list, join_lines
 
 from .kpi import UnplannedOutage
 
@@ -16,10 +17,9 @@ MAX_INCIDENTS = 20
 WORKING_HOURS = range(8, 18)
 WAKING_HOURS = range(8, 22)
 _FRIDAY = 5  # As an ISO weekday.
-NOTHING_LEARNT = "no notes yet: `chaos-console tickets note {ticket} TEXT`"
 
 
-def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
+def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> Template:
     """Return a Markdown list of incidents, grouped by ticket, with the highest impact first."""
     by_ticket = sorted(outages, key=lambda outage: (outage.ticket, outage.began))
     groups = []
@@ -27,12 +27,10 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
         groups.append(list(group))
     groups.sort(key=lambda group: (-_sum_lost_operations(group), -_sum_seconds(group)))
 
-    lines = []
-    for occurrences in groups[:MAX_INCIDENTS]:
-        lines += _describe_incident(occurrences, until)
+    items = [_describe_incident(occurrences, until) for occurrences in groups[:MAX_INCIDENTS]]
     if len(groups) > MAX_INCIDENTS:
-        lines.append(f"- and {len(groups) - MAX_INCIDENTS} more with lower impact")
-    return lines
+        items.append(t"and {len(groups) - MAX_INCIDENTS} more with lower impact")
+    return build_list(items)
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
@@ -44,7 +42,7 @@ def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
     return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} total{cost}"
 
 
-def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
+def describe_response(outages: Sequence[UnplannedOutage], until: float) -> Template:
     """Return a Markdown list of acknowledgment times, durations and off-hours incident counts."""
     acknowledge_times = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
     durations = [o.ended - o.began for o in outages if o.ended < until]
@@ -57,12 +55,12 @@ def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[
         return f"{len(times)} of {len(outages)}{spread}"
 
     hours = f"{WORKING_HOURS.start}:00 to {WORKING_HOURS.stop}:00"
-    return [
-        f"- Acknowledged: {describe_times(acknowledge_times)}",
-        f"- Ended: {describe_times(durations)}",
-        f"- Started outside working hours (Monday to Friday, {hours} local time): {off_hours_count}",
-        f"- Started at night ({WAKING_HOURS.stop}:00 to {WAKING_HOURS.start}:00): {at_night}",
-    ]
+    return join_lines(
+        t"- Acknowledged: {describe_times(acknowledge_times)}",
+        t"- Ended: {describe_times(durations)}",
+        t"- Started outside working hours (Monday to Friday, {hours} local time): {off_hours_count}",
+        t"- Started at night ({WAKING_HOURS.stop}:00 to {WAKING_HOURS.start}:00): {at_night}",
+    )
 
 
 def format_length(seconds: float) -> str:
@@ -88,7 +86,7 @@ def _sum_seconds(outages: Sequence[UnplannedOutage]) -> float:
     return sum(o.ended - o.began for o in outages)
 
 
-def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[str]:
+def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> Template:
     newest = group[-1]
     times = f"{len(group)} times, last " if len(group) > 1 else ""
     lost_ops = _sum_lost_operations(group)
@@ -101,11 +99,11 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     if newest.ticket:
         parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()
-    lessons = "; ".join(newest.notes) or NOTHING_LEARNT.format(ticket=newest.ticket or "ID")
-    lines = [f"- **{escape_markdown_cell(name)}**: {', '.join(parts)}"]
+    lessons = "; ".join(newest.notes) or t"no notes yet: `chaos-console tickets note {newest.ticket or 'ID'} TEXT`"
+    lines = [t"**{name}**: {', '.join(parts)}"]
     if newest.cause:
-        lines.append(f"  - cause: {escape_markdown_cell(newest.cause)}")
-    return [*lines, f"  - lessons learned: {escape_markdown_cell(lessons)}"]
+        lines.append(t"  - cause: {newest.cause}")
+    return join_lines(*lines, t"  - lessons learned: {lessons}")
 
 
 def _format_weekday_time(wall: float) -> str:

@@ -6,10 +6,11 @@ Building trees instead of strings ensures that untrusted text is never interpret
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable
 from itertools import groupby
 from xml.etree.ElementTree import Element
 
+from console.util.markdown import unescape
 from console.util.safe_output import clean_block, strip_unprintable
 
 _RULE_LINE = re.compile(r"[|\s:-]+")
@@ -18,19 +19,23 @@ _NOT_IN_XML = dict.fromkeys((0xFFFE, 0xFFFF))  # invalid in XML 1.0, but not rem
 
 
 def format_plain_text(text: str) -> str:
-    """Convert Markdown to plain text by aligning tables and removing bold markers."""
-    lines = []
-    for line in text.splitlines():
-        lines.append(line if _is_table_line(line) else line.replace("**", ""))
-    return align_tables("\n".join(lines), fence=())
-
-
-def align_tables(text: str, fence: Sequence[str] = ("```",)) -> str:
-    """Align the Markdown tables in a text and wrap each in `fence`, so that chat clients preserve the columns."""
+    """Convert Markdown to plain text by aligning tables and removing escapes and bold markers."""
     parts: list[str] = []
     for is_table, lines in groupby(text.splitlines(), key=_is_table_line):
         if is_table:
-            parts += [*fence, *_align_table(list(lines)), *fence]
+            parts += _align_table(lines)
+        else:
+            parts.append(unescape("\n".join(lines), keeps_bold=False))
+    return "\n".join(parts) + "\n"
+
+
+def align_tables(text: str) -> str:
+    """Align the Markdown tables in a text and put each in a code block, so that chat clients preserve the columns."""
+    parts: list[str] = []
+    for is_table, lines in groupby(text.splitlines(), key=_is_table_line):
+        if is_table:
+            # Slack and Discord end a code block at any three backticks, however long its fence is.
+            parts += ["```", *(line.replace("```", "'''") for line in _align_table(lines)), "```"]
         else:
             parts += lines
     return "\n".join(parts) + "\n"
@@ -40,7 +45,7 @@ def _is_table_line(line: str) -> bool:
     return line.startswith("|")
 
 
-def _align_table(lines: list[str]) -> list[str]:
+def _align_table(lines: Iterable[str]) -> list[str]:
     rows = [_split_cells(line) for line in lines if not _RULE_LINE.fullmatch(line)]
     width_by_column: dict[int, int] = {}
     for row in rows:
@@ -56,7 +61,7 @@ def _align_table(lines: list[str]) -> list[str]:
 
 def _split_cells(line: str) -> list[str]:
     cells = _CELL_BORDER.split(line.strip())[1:-1]  # Drop whatever is outside the outer borders.
-    return [cell.strip().replace("\\|", "|") for cell in cells]
+    return [unescape(cell.strip().replace("\\|", "|")) for cell in cells]
 
 
 class OwnText(str):

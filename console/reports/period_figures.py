@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from statistics import fmean, median
+from string.templatelib import Template
 
 from msgspec import Struct
 
@@ -36,8 +37,8 @@ from console.storage.watch_log import (
     WatchedTime,
     list_answer_times,
 )
-from console.util.formatting import format_table_head, pluralize
-from console.util.safe_output import escape_markdown_cell
+from console.util.formatting import pluralize
+from console.util.markdown import build_table
 from console.util.structs import replace
 
 from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
@@ -275,10 +276,6 @@ async def load_period_figures(
     return replace(figures, kpis=_calculate_all_kpis(figures))
 
 
-def format_kpi_table(rows: Sequence[Kpi]) -> str:
-    """Format the KPIs as a Markdown table."""
-    lines = format_table_head("result", "kpi", "value", "target", "of")
-    for kpi in rows:
-        cells = (kpi.result.label, kpi.label, kpi.value_text or "-", kpi.target, kpi.n)
-        lines.append("| " + " | ".join(escape_markdown_cell(cell, 100) for cell in cells) + " |")
-    return "\n".join(lines) + "\n"
+def build_kpi_table(kpis: Sequence[Kpi]) -> Template:
+    rows = [(kpi.result.label, kpi.label, kpi.value_text or "-", kpi.target, kpi.n) for kpi in kpis]
+    return build_table(("result", "kpi", "value", "target", "of"), rows)

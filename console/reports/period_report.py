@@ -9,14 +9,14 @@ import datetime
 import math
 from collections import Counter
 from collections.abc import Sequence
-from typing import NamedTuple
+from string.templatelib import Template
 
 from msgspec import Struct
 
 from console.model.session.listed_rows import Kpi
 from console.storage.runs import StoredRun
-from console.util.formatting import format_table_head, format_utc_date, pluralize
-from console.util.safe_output import escape_markdown_cell
+from console.util.formatting import format_utc_date, pluralize
+from console.util.markdown import build_list, build_table, join_lines, render_page
 
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
@@ -31,7 +31,7 @@ _BOTTOM_MARGIN = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_ADVICE = 12
-SIMULATED_HINT = "Simulated incidents are excluded; see `chaos-console report weekly --sim`."
+SIMULATED_HINT = t"Simulated incidents are excluded; see `chaos-console report weekly --sim`."
 _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 
@@ -48,11 +48,6 @@ class ReportPeriod(Struct, frozen=True):
     def data_end(self) -> float:
         """The end of the available data. Outages that are still open are counted up to this time."""
         return self.until if self.known_until is None else self.known_until
-
-
-class _Finding(NamedTuple):
-    severity: str
-    markdown: str
 
 
 def draw_outage_chart(outages: Sequence[UnplannedOutage], since: float, until: float) -> str:
@@ -109,44 +104,38 @@ def build_period_report(
         previous_outages: The previous period's outages, or None to omit the comparison.
         demo_count: The number of demos, which are excluded from all other counts.
     """
-    findings = []
-    for run in runs:
-        findings += _list_findings(run)
-    finding_lines = [f"- **{finding.severity}**: {finding.markdown}" for finding in findings]
-
-    lines = _build_header(runs, period, len(findings), missed_targets)
-    lines += _build_section("Summary", _build_summary(runs, period, outages, previous_outages, demo_count))
-    lines += _build_section("Incidents", list_incidents(outages, period.data_end))
-    lines += _build_section("Critical Findings", finding_lines)
-    lines += _build_section("Recommendations", _build_checklist(runs, outages))
-    return "\n".join(lines) + "\n"
-
-
-def _build_section(heading: str, body: Sequence[str]) -> list[str]:
-    return ["", f"## {heading}", "", *(body or ["none"])]
+    findings = [*_list_findings(run) for run in runs]
+    actions = _list_actions(runs, outages)
+    return render_page(
+        *_build_header(runs, period, len(findings), missed_targets),
+        t"## Summary",
+        *_build_summary(runs, period, outages, previous_outages, demo_count),
+        t"## Incidents",
+        list_incidents(outages, period.data_end) if outages else t"none",
+        t"## Critical Findings",
+        build_list(findings) if findings else t"none",
+        t"## Recommendations",
+        build_list(t"[ ] {action}" for action in actions) if actions else t"none",
+    )
 
 
 def _build_header(
     runs: Sequence[StoredRun], period: ReportPeriod, finding_count: int, missed_targets: Sequence[Kpi]
-) -> list[str]:
+) -> list[Template]:
     title = "Resilience report of simulated clusters" if period.is_simulated else "Resilience report"
     confirmed_count = sum(run.status == "HYPOTHESIS_CONFIRMED" for run in runs)
     simulated_count = _count_simulated(runs)
     simulated_note = ""
     if simulated_count and not period.is_simulated:
         simulated_note = f" ({simulated_count} on simulated clusters)"
-    lines = [
-        f"# {title}",
-        "",
-        f"- Period: {format_utc_date(period.since)} to {format_utc_date(period.until)}",
-        f"- Experiments run: {len(runs)}{simulated_note}",
-        f"- Hypotheses confirmed: {confirmed_count}",
-        f"- Vulnerabilities found: {finding_count}",
+    totals = [
+        t"Period: {format_utc_date(period.since)} to {format_utc_date(period.until)}",
+        t"Experiments run: {len(runs)}{simulated_note}",
+        t"Hypotheses confirmed: {confirmed_count}",
+        t"Vulnerabilities found: {finding_count}",
+        *(t"Target missed: {kpi.label} is {kpi.value_text} (target {kpi.target})" for kpi in missed_targets),
     ]
-    for kpi in missed_targets:
-        description = f"{kpi.label} is {kpi.value_text} (target {kpi.target})"
-        lines.append(f"- Target missed: {escape_markdown_cell(description)}")
-    return lines
+    return [t"# {title}", build_list(totals)]
 
 
 def _build_summary(
@@ -155,7 +144,7 @@ def _build_summary(
     outages: Sequence[UnplannedOutage],
     previous_outages: Sequence[UnplannedOutage] | None,
     demo_count: int,
-) -> list[str]:
+) -> list[Template]:
     lines = [_compare_outages(outages, previous_outages)]
     if period.watched_s is not None:
         lines.append(_describe_coverage(period.watched_s, period.data_end - period.since))
@@ -164,36 +153,34 @@ def _build_summary(
     if shows_simulated_hint:
         lines.append(SIMULATED_HINT)
     if demo_count:
-        lines.append(f"{pluralize(demo_count, 'demo')} excluded from all counts.")
-    lines.append("")
-    if outages:
-        lines += [*describe_response(outages, period.data_end), ""]
-    return lines + _build_experiment_table(runs)
+        lines.append(t"{pluralize(demo_count, 'demo')} excluded from all counts.")
+    response = describe_response(outages, period.data_end) if outages else t""
+    return [join_lines(*lines), response, _build_experiment_table(runs)]
 
 
 def _count_simulated(runs: Sequence[StoredRun]) -> int:
     return sum(run.mode == "SIMULATED" for run in runs)
 
 
-def _compare_outages(outages: Sequence[UnplannedOutage], previous_outages: Sequence[UnplannedOutage] | None) -> str:
-    summary = f"{summarize_outages(outages).capitalize()}."
-    if previous_outages is None:
+def _compare_outages(outages: Sequence[UnplannedOutage], previous: Sequence[UnplannedOutage] | None) -> Template:
+    summary = t"{summarize_outages(outages).capitalize()}."
+    if previous is None:
         return summary
-    return f"{summary} Previous period: {summarize_outages(previous_outages)}."
+    return t"{summary} Previous period: {summarize_outages(previous)}."
 
 
-def _describe_coverage(watched_s: float, period_s: float) -> str:
+def _describe_coverage(watched_s: float, period_s: float) -> Template:
     if not watched_s:
-        return "No live cluster was monitored for a full minute, so incidents may have been missed."
+        return t"No live cluster was monitored for a full minute, so incidents may have been missed."
     share = watched_s / max(watched_s, period_s)
     percent = f"{share:.0%}" if share >= 0.01 else "less than 1%"
-    return f"Monitored for {format_length(watched_s)} ({percent} of the period); the report covers only that time."
+    return t"Monitored for {format_length(watched_s)} ({percent} of the period); the report covers only that time."
 
 
-def _build_experiment_table(runs: Sequence[StoredRun]) -> list[str]:
+def _build_experiment_table(runs: Sequence[StoredRun]) -> Template:
     if not runs:
-        return ["No experiment was run in this period."]
-    head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection (s)", "recovery (s)")
+        return t"No experiment was run in this period."
+    titles = ("experiment", "runs", "confirmed", "rejected", "failed", "detection (s)", "recovery (s)")
     rows = []
     for name in sorted({r.experiment for r in runs}):
         experiment_runs = [r for r in runs if r.experiment == name]
@@ -201,9 +188,8 @@ def _build_experiment_table(runs: Sequence[StoredRun]) -> list[str]:
         statuses = [status_counts[s] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
         detection = _format_range([r.detection_s for r in experiment_runs])
         recovery = _format_range([r.recovery_s for r in experiment_runs])
-        cells = [escape_markdown_cell(name), len(experiment_runs), *statuses, detection, recovery]
-        rows.append("| " + " | ".join(str(c) for c in cells) + " |")
-    return [*head, *rows]
+        rows.append((name, len(experiment_runs), *statuses, detection, recovery))
+    return build_table(titles, rows)
 
 
 def _format_range(values: Sequence[float | None]) -> str:
@@ -215,16 +201,16 @@ def _format_range(values: Sequence[float | None]) -> str:
     return f"{low:.1f}" if high - low < 0.05 else f"{low:.1f} to {high:.1f}"
 
 
-def _list_findings(run: StoredRun) -> list[_Finding]:
+def _list_findings(run: StoredRun) -> list[Template]:
     if run.rollback != "COMPLETE":
-        finding = f"{run.experiment} ({run.id}): rollback {run.rollback}: {run.why}"
-        return [_Finding(_SEVERITY_BY_ROLLBACK[run.rollback], escape_markdown_cell(finding))]
+        severity = _SEVERITY_BY_ROLLBACK[run.rollback]
+        return [t"**{severity}**: {run.experiment} ({run.id}): rollback {run.rollback}: {run.why}"]
     if run.status == "HYPOTHESIS_REJECTED":
-        return [_Finding("high", escape_markdown_cell(f"{run.experiment} ({run.id}): {run.why}"))]
+        return [t"**high**: {run.experiment} ({run.id}): {run.why}"]
     return []
 
 
-def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage]) -> list[str]:
+def _list_actions(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage]) -> list[str]:
     """Return action items for run recommendations, recurring outages and tickets without notes."""
     advice: dict[str, list[str]] = {}
     for run in runs:
@@ -242,7 +228,7 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
     tickets_without_notes = sorted({o.ticket for o in outages if o.ticket and not o.notes})
     if tickets_without_notes:
         actions.append(f"document the lessons learned from {', '.join(tickets_without_notes[:5])}")
-    return [f"- [ ] {escape_markdown_cell(text)}" for text in actions[:MAX_ADVICE]]
+    return actions[:MAX_ADVICE]
 
 
 def _list_advice(run: StoredRun) -> list[str]:

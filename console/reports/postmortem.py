@@ -7,6 +7,7 @@ note is listed as an open question.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from string.templatelib import Template
 
 from msgspec import Struct
 
@@ -15,8 +16,8 @@ from console.model.incidents.incident import DetectionSource
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry
 from console.model.observation import DOCKER
 from console.monitor.impact.impact_text import describe_impact
-from console.util.formatting import format_duration, format_table_head, format_utc, format_utc_clock, format_utc_date
-from console.util.safe_output import escape_markdown, escape_markdown_cell
+from console.util.formatting import format_duration, format_utc, format_utc_clock, format_utc_date
+from console.util.markdown import build_list, build_numbered_list, build_table, join_lines, render_page
 
 from .incident_report import IncidentReport
 from .kpi import TARGET_DETECTION_S, TARGET_UPTIME
@@ -77,24 +78,21 @@ def build_postmortem(case: PostmortemCase) -> str:
         _build_questions,
         _build_sources,
     )
-    lines = []
-    for build_section in sections:
-        lines += build_section(case)
-    return "\n".join(lines).rstrip() + "\n"
+    return render_page(*(*build_section(case) for build_section in sections))
 
 
-def _build_head(case: PostmortemCase) -> list[str]:
+def _build_head(case: PostmortemCase) -> list[Template]:
     ticket = case.ticket
     since = f" since {format_utc(ticket.first_wall)}" if ticket.count > 1 else ""
+    details = [
+        t"Cluster: `{ticket.project}` ({ticket.mode})",
+        t"Started: {format_utc(ticket.began_wall)}; {_describe_duration(case)}",
+        t"Severity: {ticket.severity}; state: {ticket.state.label}; occurrence {ticket.count}{since}",
+    ]
     return [
-        f"# Post-mortem of {ticket.id}: {escape_markdown(ticket.subject)}, {escape_markdown(ticket.symptom)}",
-        "",
-        "**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
-        "",
-        f"- Cluster: `{escape_markdown(ticket.project)}` ({ticket.mode})",
-        f"- Started: {format_utc(ticket.began_wall)}; {_describe_duration(case)}",
-        f"- Severity: {ticket.severity}; state: {ticket.state.label}; occurrence {ticket.count}{since}",
-        "",
+        t"# Post-mortem of {ticket.id}: {ticket.subject}, {ticket.symptom}",
+        t"**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
+        build_list(details),
     ]
 
 
@@ -105,36 +103,34 @@ def _describe_duration(case: PostmortemCase) -> str:
     return f"ended after {format_duration(ticket.over_wall - ticket.began_wall)}"
 
 
-def _build_summary(case: PostmortemCase) -> list[str]:
+def _build_summary(case: PostmortemCase) -> list[Template]:
     ticket = case.ticket
     narrative = str(ticket.diagnosis.get("narrative") or "")
     injection_text = f"Injected fault: {ticket.injection}. " if ticket.injection else ""
-    return ["## Summary", "", escape_markdown(f"{injection_text}{narrative}") or "No diagnosis yet.", ""]
+    return [t"## Summary", t"{injection_text + narrative or 'No diagnosis yet.'}"]
 
 
-def _build_impact(case: PostmortemCase) -> list[str]:
-    lines = ["## Impact", ""]
+def _build_impact(case: PostmortemCase) -> list[Template]:
     if case.report is None or (case.report.impact.source is None and not case.report.impact.all_periods):
-        return [*lines, "Not measured: no client throughput was recorded around the incident.", ""]
+        return [t"## Impact", t"Not measured: no client throughput was recorded around the incident."]
     impact = case.report.impact
-    lines += [escape_markdown(describe_impact(impact, is_open=case.report.lasted_s is None)), ""]
+    blocks = [t"## Impact", t"{describe_impact(impact, is_open=case.report.lasted_s is None)}"]
     missed_operations = impact.missed_operations
     baseline_ops = max((period.baseline_ops or 0.0 for period in impact.periods), default=0.0)
     if missed_operations is None or not baseline_ops:
-        return lines
+        return blocks
     outage_s = missed_operations / baseline_ops
     share = 100 * outage_s / BUDGET_S
-    return [
-        *lines,
-        f"- Missed operations: {missed_operations:,.0f}, at a baseline of {baseline_ops:,.0f} ops/s",
-        f"- Failed operations: {impact.errors:,}",
-        f"- Error budget: equivalent to a full outage of {format_duration(outage_s)}, {share:.2g}% of the "
-        f"budget for {TARGET_UPTIME:g}% over {BUDGET_DAYS} days",
-        "",
+    costs = [
+        t"Missed operations: {missed_operations:,.0f}, at a baseline of {baseline_ops:,.0f} ops/s",
+        t"Failed operations: {impact.errors:,}",
+        t"Error budget: equivalent to a full outage of {format_duration(outage_s)}, {share:.2g}% of the "
+        t"budget for {TARGET_UPTIME:g}% over {BUDGET_DAYS} days",
     ]
+    return [*blocks, build_list(costs)]
 
 
-def _build_timeline(case: PostmortemCase) -> list[str]:
+def _build_timeline(case: PostmortemCase) -> list[Template]:
     rows = [(e.at_wall, _describe_entry(e)) for e in case.occurrence] + case.injector
     if case.report is not None:
         began = case.report.began_wall
@@ -143,14 +139,8 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
             source = case.report.platform if finding.source == DOCKER else finding.source.label
             rows.append((began + t, f"{source}: {finding.text}"))
     rows.sort(key=lambda row: row[0])
-    table_rows = [f"| {format_utc_clock(wall)} | {escape_markdown_cell(text)} |" for wall, text in rows]
-    return [
-        f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",
-        "",
-        *format_table_head("time", "event"),
-        *table_rows,
-        "",
-    ]
+    table = build_table(("time", "event"), ((format_utc_clock(wall), text) for wall, text in rows))
+    return [t"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)", table]
 
 
 def _describe_entry(entry: TicketEntry) -> str:
@@ -159,59 +149,49 @@ def _describe_entry(entry: TicketEntry) -> str:
     return f"{head}: {entry.text}" if entry.text else head
 
 
-def _build_detection(case: PostmortemCase) -> list[str]:
+def _build_detection(case: PostmortemCase) -> list[Template]:
     if case.report is None:
-        return ["## Detection", "", f"Unknown: {escape_markdown(case.why_no_report)}.", ""]
+        return [t"## Detection", t"Unknown: {case.why_no_report}."]
     detection_times = dict(case.report.detected)
     rows = []
     for source in DetectionSource:
         name = case.report.platform if source is DetectionSource.DOCKER else source.label
         seconds = detection_times.get(source.value)
-        time_text = "never" if seconds is None else f"{seconds:.1f}s"
-        rows.append(f"| {name} | {time_text} |")
-    return ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
+        rows.append((name, "never" if seconds is None else f"{seconds:.1f}s"))
+    return [t"## Detection", build_table(("source", "time to detect"), rows)]
 
 
-def _build_explanation(case: PostmortemCase) -> list[str]:
+def _build_explanation(case: PostmortemCase) -> list[Template]:
     diagnosis = case.ticket.diagnosis
     if case.report is None:
-        narrative = escape_markdown(str(diagnosis.get("narrative") or "")) or "none"
-        author = escape_markdown(str(diagnosis.get("author") or "nobody"))
-        return ["## Explanation", "", f"{narrative} (by {author})", ""]
+        narrative = diagnosis.get("narrative") or "none"
+        return [t"## Explanation", t"{narrative} (by {diagnosis.get('author') or 'nobody'})"]
 
     hypotheses = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS]  # The best match comes first.
-    lines = [
-        "## Diagnosis and alternatives",
-        "",
-        "Rule-based analysis of the recording, without access to the injection journal.",
-        "",
+    return [
+        t"## Diagnosis and alternatives",
+        t"Rule-based analysis of the recording, without access to the injection journal.",
+        join_lines(*map(_format_hypothesis, hypotheses)) if hypotheses else t"No known cause matches.",
     ]
-    if not hypotheses:
-        return [*lines, "No known cause matches.", ""]
-    for hypothesis in hypotheses:
-        lines += _format_hypothesis(hypothesis)
-    return [*lines, ""]
 
 
-def _format_hypothesis(hypothesis: Hypothesis) -> list[str]:
-    fault = escape_markdown(hypothesis.fault)
-    component = escape_markdown(hypothesis.component)
-    lines = [f"- **{fault}** on {component}, confidence {hypothesis.confidence:.2f}"]
-    lines += [f"  - for: {escape_markdown(text)}" for text in hypothesis.supporting]
-    lines += [f"  - against: {escape_markdown(text)}" for text in hypothesis.against]
+def _format_hypothesis(hypothesis: Hypothesis) -> Template:
+    lines = [t"- **{hypothesis.fault}** on {hypothesis.component}, confidence {hypothesis.confidence:.2f}"]
+    lines += [t"  - for: {text}" for text in hypothesis.supporting]
+    lines += [t"  - against: {text}" for text in hypothesis.against]
     if hypothesis.test:
-        lines.append(f"  - deciding test: {escape_markdown(hypothesis.test)}")
-    return lines
+        lines.append(t"  - deciding test: {hypothesis.test}")
+    return join_lines(*lines)
 
 
-def _build_actions(case: PostmortemCase) -> list[str]:
+def _build_actions(case: PostmortemCase) -> list[Template]:
     """List the operator actions recorded in the ticket, and the injector's events."""
     acts = case.injector + [(e.at_wall, _describe_entry(e)) for e in case.occurrence if e.what in _OPERATOR_ACTS]
-    rows = [f"- {format_utc_clock(wall)} {escape_markdown(text)}" for wall, text in sorted(acts)]
-    return ["## Response", "", *(rows or ["No response is recorded in the ticket."]), ""]
+    items = [t"{format_utc_clock(wall)} {text}" for wall, text in sorted(acts)]
+    return [t"## Response", build_list(items) if items else t"No response is recorded in the ticket."]
 
 
-def _build_proposals(case: PostmortemCase) -> list[str]:
+def _build_proposals(case: PostmortemCase) -> list[Template]:
     """Propose action items that follow directly from the recorded data."""
     proposals = []
     if case.report is not None:
@@ -230,11 +210,11 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
             proposals.append(f"Add the recommended action to a runbook: {case.report.diagnosis.action}")
     if case.ticket.count > 1:
         proposals.append(f"It has occurred {case.ticket.count} times: fix the root cause.")
-    lines = [f"{n}. {escape_markdown(text)}" for n, text in enumerate(proposals, 1)]
-    return ["## Proposed action items", "", *(lines or ["The recording alone suggests no changes."]), ""]
+    body = build_numbered_list(proposals) if proposals else t"The recording alone suggests no changes."
+    return [t"## Proposed action items", body]
 
 
-def _build_questions(case: PostmortemCase) -> list[str]:
+def _build_questions(case: PostmortemCase) -> list[Template]:
     ticket = case.ticket
     has_notes = any(entry.what == "note" for entry in case.occurrence)
     is_open = ticket.over_wall is None
@@ -250,14 +230,14 @@ def _build_questions(case: PostmortemCase) -> list[str]:
     if is_open:
         questions.append("When will it end? It is still open.")
     questions.append("Was anyone alerted, and how quickly?")
-    return ["## Open questions", "", *(f"- [ ] {question}" for question in questions), ""]
+    return [t"## Open questions", build_list(t"[ ] {question}" for question in questions)]
 
 
 def _is_impact_unknown(case: PostmortemCase) -> bool:
     return case.report is None or case.report.impact.source is None
 
 
-def _build_sources(case: PostmortemCase) -> list[str]:
+def _build_sources(case: PostmortemCase) -> list[Template]:
     ticket = case.ticket
     rows = (("Ticket", ticket.id), ("Recording", ticket.describe_record()), ("Run", ticket.run))
-    return ["## Sources", "", *(f"- {name}: `{escape_markdown(text)}`" for name, text in rows if text)]
+    return [t"## Sources", build_list(t"{name}: `{text}`" for name, text in rows if text)]

@@ -21,8 +21,9 @@ from console.model.results.run_values import MeasureKey
 from console.model.session.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.storage.runs import StoredRun
 from console.tikv.names import guess_role
-from console.util.formatting import compact_units, format_table_head, format_utc, join_words
-from console.util.safe_output import clean_line, escape_markdown_cell
+from console.util.formatting import compact_units, format_utc, join_words
+from console.util.markdown import build_table, render_page
+from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .significance import is_beyond_noise
@@ -115,15 +116,13 @@ def build_entry(run: StoredRun) -> ReportEntry:
 
 def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
     first, second = comparison.names
-    title = f"# {comparison.first.id} ({first}) and {comparison.second.id} ({second})"
-    head = [title, "", escape_markdown_cell(comparison.verdict), ""]
-    table = format_table_head("", first, second, f"{second} minus {first}")
-    rows = []
-    for row in comparison.rows:
-        if with_details or not row.is_detail:
-            cells = " | ".join(map(escape_markdown_cell, (row.name, *row.labels)))
-            rows.append(f"| {cells} | {_describe_difference(row)} |")
-    return "\n".join([*head, *table, *rows]) + "\n"
+    shown_rows = [row for row in comparison.rows if with_details or not row.is_detail]
+    cells = [(row.name, *row.labels, _describe_difference(row)) for row in shown_rows]
+    return render_page(
+        t"# {comparison.first.id} ({first}) and {comparison.second.id} ({second})",
+        t"{comparison.verdict}",
+        build_table(("", first, second, f"{second} minus {first}"), cells),
+    )
 
 
 def find_obstacle(first: Series, second: Series) -> str:
@@ -159,7 +158,7 @@ def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str, second_name:
 
 def _describe_difference(row: ComparisonRow) -> str:
     word = {True: ", better", False: ", worse", None: ""}[row.better]
-    return f"{escape_markdown_cell(row.difference)}{word}" if row.difference else ""
+    return f"{row.difference}{word}" if row.difference else ""
 
 
 def _describe_versions(run: StoredRun) -> str:

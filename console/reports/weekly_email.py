@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import format_datetime, make_msgid
+from string.templatelib import Template
 
 from msgspec import Struct
 
@@ -17,13 +18,13 @@ from console.storage import Database, runs, trials, watch_log
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
 from console.storage.watch_log import WatchedTime
-from console.util.formatting import format_table_head, format_utc_date, pluralize
-from console.util.safe_output import escape_markdown_cell
+from console.util.formatting import format_utc_date, pluralize
+from console.util.markdown import build_list, build_table, render_page
 
 from .incident_list import format_length, summarize_outages
 from .kpi import UnplannedOutage, sum_watched_seconds
 from .markup import format_plain_text
-from .period_figures import DEMO_TYPE, PeriodFigures, format_kpi_table
+from .period_figures import DEMO_TYPE, PeriodFigures, build_kpi_table
 from .period_report import ReportPeriod, build_period_report, draw_outage_chart
 
 WEEK_S = 7 * 86400.0
@@ -59,31 +60,35 @@ async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> Wee
     )
 
 
-def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
-    """Return the open tickets and trend sections as Markdown."""
+def _build_week_context(week: PeriodFigures, context: WeekContext) -> list[Template]:
+    """Return the open tickets and trend sections."""
     notes = [*_list_changed_results(week, context.runs), _describe_trials(context.trials)]
-    trend = [*_build_trend(week, context), "", *(f"- {escape_markdown_cell(note, 400)}" for note in notes)]
-    tickets = _list_open_tickets(week) or ["none"]
-    return "\n".join(["", "## Open tickets", "", *tickets, "", "## Trend", "", *trend, ""])
+    return [
+        t"## Open tickets",
+        _list_open_tickets(week),
+        t"## Trend",
+        _build_trend(week, context),
+        build_list(t"{note:.400}" for note in notes),
+    ]
 
 
-def _list_open_tickets(week: PeriodFigures) -> list[str]:
+def _list_open_tickets(week: PeriodFigures) -> Template:
     unresolved_tickets = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
     # Critical tickets come first, then the oldest.
     unresolved_tickets.sort(key=lambda ticket: (ticket.severity != "critical", ticket.began_wall))
-    lines = []
+    items = []
     for ticket in unresolved_tickets[:MAX_OPEN_TICKETS]:
         origin = " (from an injected fault)" if ticket.injection else ""
-        summary = escape_markdown_cell(f"{ticket.subject} {ticket.symptom}{origin}", 200)
+        summary = f"{ticket.subject} {ticket.symptom}{origin}"
         since = format_utc_date(ticket.began_wall)
-        lines.append(f"- {ticket.id}, {ticket.severity}, {ticket.state.label}, since {since}: {summary}")
+        items.append(t"{ticket.id}, {ticket.severity}, {ticket.state.label}, since {since}: {summary:.200}")
     if len(unresolved_tickets) > MAX_OPEN_TICKETS:
-        lines.append(f"- and {len(unresolved_tickets) - MAX_OPEN_TICKETS} more")
-    return lines
+        items.append(t"and {len(unresolved_tickets) - MAX_OPEN_TICKETS} more")
+    return build_list(items) if items else t"none"
 
 
-def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
-    rows = format_table_head("week of", "watched", "runs", "confirmed", "incidents")
+def _build_trend(week: PeriodFigures, context: WeekContext) -> Template:
+    rows = []
     for weeks_ago in range(TREND_WEEKS):
         since = week.since - weeks_ago * WEEK_S
         until = min(week.until, since + WEEK_S)
@@ -92,8 +97,8 @@ def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
         outages = week.list_outages_between(since, until)
         incidents = summarize_outages(outages) if watched_s or outages else "unknown"
         cells = (format_utc_date(since), format_length(watched_s), len(confirmations), sum(confirmations), incidents)
-        rows.append(f"| {' | '.join(map(str, cells))} |")
-    return rows
+        rows.append(cells)
+    return build_table(("week of", "watched", "runs", "confirmed", "incidents"), rows)
 
 
 def _list_changed_results(week: PeriodFigures, all_runs: Sequence[StoredRun]) -> list[str]:
@@ -140,9 +145,9 @@ def build_text(
         earlier_outages: The previous period's outages, for comparison.
     """
     measured_kpis = [kpi for kpi in figures.kpis if kpi.value is not None]
-    targets = format_kpi_table(measured_kpis) if figures.kpis else ""
+    targets = build_kpi_table(measured_kpis) if figures.kpis else t""
     unmeasured_names = [k.label for k in figures.kpis if k.value is None]
-    without_data = f"\nNot measured in this period: {', '.join(unmeasured_names)}.\n" if unmeasured_names else ""
+    without_data = t"Not measured in this period: {', '.join(unmeasured_names)}." if unmeasured_names else t""
     period = ReportPeriod(
         figures.since, figures.until - 1, watched_s=figures.watched_s, is_simulated=figures.is_simulated
     )
@@ -154,8 +159,8 @@ def build_text(
         demo_count=figures.demos,
         missed_targets=figures.missed_targets,
     )
-    context_text = format_week_context(figures, context) if context is not None else ""
-    return f"{report}{context_text}\n## Targets\n\n{targets}{without_data}"
+    context_blocks = _build_week_context(figures, context) if context is not None else []
+    return report + "\n" + render_page(*context_blocks, t"## Targets", targets, without_data)
 
 
 def build_email(

@@ -30,7 +30,7 @@ def render_markdown(text: str, columns: int) -> list[Line]:
             rows += [*_render_table(tokens[index:end], columns), EMPTY_LINE]
         elif token.type == "heading_open":
             style = "title-focus" if token.tag == "h1" else "title"
-            rows += [*_wrap_lines(tokens[index + 1].content, columns, style), EMPTY_LINE]
+            rows += [*_wrap_lines(_read_inline_text(tokens[index + 1]), columns, style), EMPTY_LINE]
         elif token.type in ("bullet_list_open", "ordered_list_open"):
             rows += [*_render_list(tokens[index:end], columns), EMPTY_LINE]
         elif token.type == "paragraph_open":
@@ -60,7 +60,7 @@ def _read_inline_text(inline: Token) -> str:
             parts.append(f"[{child.content}]")
         else:
             parts.append(" " if "break" in child.type else child.content)
-    return "".join(parts).replace("&lt;", "<")
+    return "".join(parts)
 
 
 def _wrap_lines(text: str, columns: int, style: str) -> list[Line]:

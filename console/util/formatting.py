@@ -171,12 +171,3 @@ def format_utc_clock(wall: float) -> str:
     '12:00:00'
     """
     return time.strftime("%H:%M:%S", time.gmtime(wall))
-
-
-def format_table_head(*titles: str) -> list[str]:
-    """Return the header and delimiter rows of a Markdown table. Titles may be empty."""
-    header = "|"
-    for title in titles:
-        header += f" {title} |" if title else " |"
-    delimiter = "|" + " --- |" * len(titles)
-    return [header, delimiter]

@@ -12,7 +12,6 @@ from typing import Any
 from .finite_number import COUNTERS_END, is_in_counter_range
 from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
 
-MAX_MARKDOWN_CHARS = 600
 # `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 _ESCAPE_SEQUENCES = re.compile(
     r"\x1b\[[0-?]*+[ -/]*+[@-~]|\x1b\][^\x07\x1b]*+(?:\x07|\x1b\\)|\x1b[PX^_][^\x1b]*+\x1b\\|\x1b[@-Z\\-_]"
@@ -49,9 +48,14 @@ def clean_line(text: object, limit: int = 2000) -> str:
 
 @lru_cache(maxsize=4096)
 def _clean_line(raw_text: str, limit: int) -> str:
+    return clean_verbatim(raw_text, limit).translate(_SPACES_TO_BLANKS)
+
+
+def clean_verbatim(text: str, limit: int) -> str:
+    """Clean text as `clean_line` does, but keep its tabs and line breaks, on which a command may depend."""
     # Redact multi-word secrets first, because they may contain characters that are about to be stripped.
-    printable_text = strip_unprintable(redact_known_secrets(raw_text, words=False))
-    clean_text = redact_secrets(printable_text).translate(_SPACES_TO_BLANKS)
+    printable_text = strip_unprintable(redact_known_secrets(text[: limit * 4 + _REDACTION_MARGIN], words=False))
+    clean_text = redact_secrets(printable_text)
     return clean_text if len(clean_text) <= limit else clean_text[: limit - 1] + "…"
 
 
@@ -232,20 +236,3 @@ def _redact_named_value(name: str, text: str) -> str | None:
     from .redaction import redact_named_value
 
     return redact_named_value(name, text)
-
-
-def escape_markdown(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    """Escape untrusted text for Markdown. The result is one line that starts no block, tag, link or image.
-
-    Emphasis and code spans are left alone, because a backslash would show inside the code spans of commands.
-    """
-    return _MARKDOWN_SYNTAX.sub(r"\\", _TAG_START.sub("&lt;", clean_line(text, limit)))
-
-
-def escape_markdown_cell(text: str, limit: int = MAX_MARKDOWN_CHARS) -> str:
-    return escape_markdown(text, limit).replace("|", "\\|")
-
-
-_TAG_START = re.compile(r"<(?=[A-Za-z/!?]|[^\s<>]*@)")
-# Where a backslash goes: before a link's destination, and before a heading, quote, list, fence or link definition.
-_MARKDOWN_SYNTAX = re.compile(r"(?<=\])(?=\()|^ *(?=#+(?: |$)|>(?![\d=])|[-+*] |[-=*_`~]{3}|\[.*\]:)|(?<=^\d)(?=[.)] )")

@@ -10,6 +10,7 @@ from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.monitor.state import fold
 from console.reports.run_report import build_connections_section, build_stores_section
+from console.util.markdown import render_page
 from console.util.safe_output import clean_structure
 from tests.monitor.detect.builders import REFUSED_ANSWER, Stream
 from tests.support.builders import build_run_measures
@@ -48,7 +49,7 @@ def evaluate(criterion, run):
 def test_bursts_of_errors_since_the_injection_are_added_up():
     run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))  # Second 1 is before the injection.
     # The last columns are the line count, and the times of the first and last error since the injection.
-    assert "| tikv1 | refused | failed at once | 3 | 1.0s | 20.0s |" in build_connections_section(run)
+    assert "| tikv1 | refused | failed at once | 3 | 1.0s | 20.0s |" in render_page(*build_connections_section(run))
     assert evaluate("logged_secrets = 0", run) is True
 
 
@@ -59,12 +60,12 @@ def test_a_secret_in_the_log_fails_its_criterion():
 
 def test_log_criteria_are_not_measured_without_a_log():
     run = watch_kill({}, has_log=False)
-    assert "not measured" in " ".join(build_connections_section(run))
+    assert "not measured" in render_page(*build_connections_section(run))
     assert evaluate("logged_secrets = 0", run) is None
 
 
 def test_store_table_shows_down_store_and_redistributed_load():
-    text = "\n".join(build_stores_section(watch_kill({})))
+    text = render_page(*build_stores_section(watch_kill({})))
     assert "| tikv1 | down | 4 → - |" in text  # leaders before → during the fault
     assert "| tikv0 | healthy | 4 → 6 |" in text
 

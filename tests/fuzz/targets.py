@@ -56,6 +56,7 @@ from console.util.http.signed_request import ForbiddenError
 from console.util.input import caps, json_text
 from console.util.input.log_stream import LogStream
 from console.util.input.toml_text import decode_toml
+from console.util.markdown import render
 from console.util.safe_output import clean_line, strip_unprintable
 from console.workloads.app.output import ProgramOutput
 from console.workloads.consistency.history import History
@@ -206,7 +207,7 @@ def read_server_log(text: str) -> None:
     text = b"".join(blocks).decode(errors="replace")
     find_logged_end(text.split("\n"))
     find_final_crash(text.split("\n"))
-    summarize_log(text)
+    render(summarize_log(text))
 
 
 SERVER_CONFIG = """log.level = "warn"

@@ -9,9 +9,10 @@ from email.policy import default
 from console.model.incidents.ticket import TicketEntry
 from console.model.session.listed_rows import Kpi, KpiResult
 from console.reports.markup import format_plain_text
-from console.reports.period_figures import PeriodFigures, format_kpi_table
+from console.reports.period_figures import PeriodFigures, build_kpi_table
 from console.reports.period_report import draw_outage_chart
 from console.reports.weekly_email import build_email, build_subject, build_text
+from console.util.markdown import render
 from console.util.structs import replace
 from tests.ui.screen_data import build_ticket
 
@@ -56,7 +57,7 @@ def test_the_plot_counts_by_day() -> None:
 
 
 def test_kpi_table_has_no_raw_html() -> None:
-    assert "<b>" not in format_kpi_table(KPIS)
+    assert "<b>" not in render(build_kpi_table(KPIS))
 
 
 def test_unmonitored_week_is_marked_in_subject() -> None:

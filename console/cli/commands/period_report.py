@@ -19,11 +19,12 @@ from console.cli.output.result_output import find_route, send_report
 from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
 from console.reports.markup import format_plain_text
-from console.reports.period_figures import DEMO_TYPE, PeriodFigures, format_kpi_table, load_period_figures
+from console.reports.period_figures import DEMO_TYPE, PeriodFigures, build_kpi_table, load_period_figures
 from console.reports.period_report import ReportPeriod, build_period_report, draw_outage_chart
 from console.reports.weekly_email import LOOKBACK_S, WeekContext, load_week_context
 from console.storage import Database
 from console.storage.runs import StoredRun, list_run_summaries
+from console.util.markdown import render_page
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
@@ -86,7 +87,7 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
             ("result", "kpi", "value", "target", "of"),
         )
     if route is not None:
-        send_report(route, f"KPIs: {title}", format_kpi_table(rows))
+        send_report(route, f"KPIs: {title}", render_page(build_kpi_table(rows)))
     has_missed_target = any(row.result == "FAIL" for row in rows)
     return ExitCode.CHECK_FAILED if has_missed_target else ExitCode.OK
 

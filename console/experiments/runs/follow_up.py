@@ -19,7 +19,8 @@ from console.model.incidents.ticket import WHOLE_CLUSTER, TicketAct
 from console.storage import Database, StorageError, tickets
 from console.storage.audit_log import audit
 from console.util.data_folder import make_private_folder
-from console.util.safe_output import clean_line, escape_markdown
+from console.util.markdown import build_list, render_page
+from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets
 
 LOG = logging.getLogger(__name__)
@@ -75,14 +76,12 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
 
 
 def _write_file(path: Path, contact: str, run: Run) -> None:
-    lines = [
-        f"# Escalation: rollback {run.rollback.value}",
-        "",
-        f"Run `{run.id}`. On call: {escape_markdown(contact)}.",
-        "",
-    ]
-    lines += [f"- {escape_markdown(r, 400)}" for r in run.reverts]
-    path.write_text("\n".join(lines) + "\n", encoding="utf-8")
+    page = render_page(
+        t"# Escalation: rollback {run.rollback.value}",
+        t"Run `{run.id}`. On call: {contact}.",
+        build_list(t"{revert:.400}" for revert in run.reverts),
+    )
+    path.write_text(page, encoding="utf-8")
 
 
 def build_ci_script(run: Run) -> str:

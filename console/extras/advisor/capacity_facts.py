@@ -6,6 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 from statistics import linear_regression
+from string.templatelib import Template
 from typing import NamedTuple
 
 from console.model.cluster import Store
@@ -19,6 +20,7 @@ from console.model.servers.placement import Placement
 from console.storage import StorageError, runs, watch_log
 from console.storage.watch_log import StoreSpace
 from console.util.formatting import join_words, pluralize
+from console.util.markdown import join_blocks, join_lines
 from console.util.quantity import format_size, parse_size
 
 from .fact import AdviceRequest, Fact, format_list, format_live_source
@@ -86,13 +88,13 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
     """Estimate when each store's disk will be full at its recent growth rate."""
     db = request.sources.db
     if db is None:
-        return [Fact("Growth tracking requires a database, and this session has none.", "store space")]
+        return [Fact(t"Growth tracking requires a database, and this session has none.", "store space")]
 
     first_hour = int(time.time() // 3600) - TREND_DAYS * 24
     try:
         rows = await watch_log.list_space_since(db, request.sources.lab, first_hour)
     except StorageError as error:
-        return [Fact(f"Failed to read growth data: {error}.", "store space")]
+        return [Fact(t"Failed to read growth data: {error}.", "store space")]
 
     samples_by_store = defaultdict[str, list[StoreSpace]](list)
     for row in rows:
@@ -104,7 +106,7 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
             lines.append(line)
     if not lines:
         hours = max((samples[-1].hour - samples[0].hour for samples in samples_by_store.values()), default=0)
-        text = f"No trend yet: {pluralize(hours, 'hour')} recorded, {MIN_TREND_HOURS} are needed."
+        text = t"No trend yet: {pluralize(hours, 'hour')} recorded, {MIN_TREND_HOURS} are needed."
         return [Fact(text, "store space")]
     return [Fact(format_list(lines), f"store space of the last {TREND_DAYS} days")]
 
@@ -129,9 +131,9 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     if peak is None:
         proposals = (SuggestedAction("experiments", "`load-ramp` measures it"),)
         current_text = "" if current is None else f"Current throughput is {current:,.0f} ops/s. "
-        return [Fact(f"{current_text}No peak has been measured on this cluster.", "runs", proposals)]
+        return [Fact(t"{current_text}No peak has been measured on this cluster.", "runs", proposals)]
     if current is None:
-        return [Fact(f"Peak throughput is {peak.ops_per_s:,.0f} ops/s.", f"run {peak.run_id}")]
+        return [Fact(t"Peak throughput is {peak.ops_per_s:,.0f} ops/s.", f"run {peak.run_id}")]
 
     share = current / peak.ops_per_s
     if share < BUSY_SHARE:
@@ -139,8 +141,8 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     else:
         headroom = "there is little headroom, so latency will rise faster than throughput"
     text = (
-        f"Peak throughput is {peak.ops_per_s:,.0f} ops/s; "
-        f"current throughput is {current:,.0f} ({share:.0%}): {headroom}."
+        t"Peak throughput is {peak.ops_per_s:,.0f} ops/s; "
+        t"current throughput is {current:,.0f} ({share:.0%}): {headroom}."
     )
     return [Fact(text, f"run {peak.run_id} and live state")]
 
@@ -190,18 +192,18 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
             tolerance = f"can tolerate losing {pluralize(spare_count, noun)}"
         else:
             tolerance = f"cannot tolerate losing a {noun}"
-        lines.append(f"- {healthy_count} of {pluralize(len(names), noun)} healthy: {tolerance}")
+        lines.append(t"- {healthy_count} of {pluralize(len(names), noun)} healthy: {tolerance}")
         if named_components := [name for name in request.question.components if name in names]:
             answers.append(_evaluate_loss(request, named_components, spare_count))
 
     lines += _describe_spare_space(request, len(stores))
-    return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
+    return [Fact(join_blocks(*answers, join_lines(*lines)), format_live_source("health"))]
 
 
-def _describe_spare_space(request: AdviceRequest, store_count: int) -> list[str]:
+def _describe_spare_space(request: AdviceRequest, store_count: int) -> list[Template]:
     """Describe whether the other stores have room for a failed store's replicas. Returns at most one line."""
     if store_count == DEFAULT_REPLICAS:
-        return ["- three stores leave no spare for re-replication; a fourth would provide one"]
+        return [t"- three stores leave no spare for re-replication; a fourth would provide one"]
 
     reported_disks = map(_read_disk_space, request.view.cluster.stores.values())
     disks = [disk for disk in reported_disks if disk is not None]
@@ -211,7 +213,7 @@ def _describe_spare_space(request: AdviceRequest, store_count: int) -> list[str]
     used_bytes = sum(disk.capacity - disk.available for disk in disks)
     capacities = [disk.capacity for disk in disks]
     remaining_capacity = sum(capacities) - max(capacities)
-    return [f"- without the largest store, the others would be {used_bytes / remaining_capacity:.0%} full"]
+    return [t"- without the largest store, the others would be {used_bytes / remaining_capacity:.0%} full"]
 
 
 def _count_spare(quorums: Quorums, role: Role) -> int:
@@ -226,16 +228,16 @@ def _count_spare(quorums: Quorums, role: Role) -> int:
     return 0
 
 
-def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spare_count: int) -> str:
+def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spare_count: int) -> Template:
     """Describe whether the named components, which all have the same role, can be taken down together."""
     cluster = request.view.cluster
     healths = [*evaluate_components(cluster, Role.STORE), *evaluate_components(cluster, Role.PD)]
     lost_components = [h.name for h in healths if h.name in named_components and h.condition is Condition.LOST]
     if lost_components and not request.sources.in_drill:
-        return f"Already down: {join_words(lost_components)}."
+        return t"Already down: {join_words(lost_components)}."
     if len(named_components) <= spare_count:
-        return f"{join_words(named_components)} can be taken down now without losing quorum."
-    return f"Do not take {join_words(named_components)} down now: quorum could be lost."
+        return t"{join_words(named_components)} can be taken down now without losing quorum."
+    return t"Do not take {join_words(named_components)} down now: quorum could be lost."
 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:
@@ -249,7 +251,7 @@ def describe_balance(request: AdviceRequest) -> list[Fact]:
             cpu_usage[name] = stats.cpu_pct
 
     lines = [*_describe_hot_stores("leads", leaders), *_describe_hot_stores("uses CPU", cpu_usage)]
-    text = format_list(lines) or "Leaders and CPU usage are balanced across stores."
+    text = format_list(lines) if lines else t"Leaders and CPU usage are balanced across stores."
     return [Fact(text, format_live_source("stores"))]
 
 

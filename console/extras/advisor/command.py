@@ -44,6 +44,7 @@ from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.database import open_database
+from console.util.markdown import unescape
 
 from .file_facts import read_attached_file
 from .manual_facts import wrap_sections
@@ -162,8 +163,11 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
         aclosing(advisor.ask(question, request.mode, request.ticket, material)) as stream,
     ):
         async for answer in stream:
-            is_by_rules = answer.author == RULES_AUTHOR and answer.mode == DEFAULT_MODE
-            text = wrap_sections(answer.text, _measure_columns()) if is_by_rules else answer.text
+            text = answer.text
+            if answer.author == RULES_AUTHOR:
+                text = unescape(text)
+                if answer.mode == DEFAULT_MODE:
+                    text = wrap_sections(text, _measure_columns())
             if text.startswith(written_text):  # the final text is shorter if proposed commands were removed
                 write(text[len(written_text) :])
                 written_text = text

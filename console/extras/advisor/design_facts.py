@@ -7,11 +7,13 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import cache, lru_cache
 from pathlib import Path
+from string.templatelib import Template
 
 from msgspec import Struct
 
 from console.util.formatting import pluralize
 from console.util.input import caps, toml_text
+from console.util.markdown import build_list, join_blocks, join_lines
 
 from . import code_index, manual_pages
 from .capacity_facts import describe_redundancy
@@ -25,10 +27,10 @@ ARCHITECTURE_PAGE = "docs/architecture.md"
 EXTENDING_PAGE = "docs/internals/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
 CLUSTER_DESIGN = (
-    "This concerns cluster design. PD and each region require a quorum: three replicas or members tolerate one "
-    "failure, and five tolerate two. Extra stores add capacity and room for re-replication, but do not tolerate more "
-    "simultaneous failures. Surviving a host or zone outage requires a quorum elsewhere, so at least three hosts or "
-    "zones. `chaos-console spof` lists single points of failure, and the `domain-n-1` experiment tests one failure."
+    t"This concerns cluster design. PD and each region require a quorum: three replicas or members tolerate one "
+    t"failure, and five tolerate two. Extra stores add capacity and room for re-replication, but do not tolerate more "
+    t"simultaneous failures. Surviving a host or zone outage requires a quorum elsewhere, so at least three hosts or "
+    t"zones. `chaos-console spof` lists single points of failure, and the `domain-n-1` experiment tests one failure."
 )
 MAX_PACKAGES = 2
 MAX_MODULES = 4  # per package
@@ -87,7 +89,7 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
         redundancy = describe_redundancy(request) if request.cluster_view is not None else []
         return [Fact(CLUSTER_DESIGN, "quorum rules"), *redundancy]
     if steps := _read_steps(kind):
-        section = Fact(f"**{kind.name}**\n\n{steps}", f"{EXTENDING_PAGE}: {kind.name}")
+        section = Fact(t"**{kind.name}**\n\n{Template(steps)}", f"{EXTENDING_PAGE}: {kind.name}")
         return [section, *_describe_dependencies(_list_named_packages(steps)[:MAX_PACKAGES])]
 
     packages = _find_packages(words)
@@ -97,13 +99,13 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
         *_describe_dependencies(packages),
     ]
     if packages and not kind.name:
-        facts.insert(0, Fact("No rule covers this change. These packages match by keyword only:", ARCHITECTURE_PAGE))
+        facts.insert(0, Fact(t"No rule covers this change. These packages match by keyword only:", ARCHITECTURE_PAGE))
     if facts:
         return facts
 
     head = "No package matches. " if words else ""
-    rows = "\n".join(f"- {row.text}" for row in _load_packages().values())
-    return [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
+    rows = build_list(row.text for row in _load_packages().values())
+    return [Fact(t"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
@@ -119,7 +121,7 @@ def describe_options(request: AdviceRequest) -> list[Fact]:
         return []
 
     with_code = f"the steps above, in {pluralize(len(packages), 'package')} ({', '.join(packages)})"
-    return [Fact(f"- Without code: {kind.without_code}\n- With code: {with_code}.", f"{EXTENDING_PAGE}: {kind.name}")]
+    return [Fact(t"- Without code: {kind.without_code}\n- With code: {with_code}.", f"{EXTENDING_PAGE}: {kind.name}")]
 
 
 def _read_steps(kind: ChangeKind) -> str:
@@ -140,8 +142,8 @@ def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
         dependents = [other for other, imported in imports.items() if package in imported]
         dependencies_text = ", ".join(sorted(imports[package])) or "no other package"
         dependents_text = ", ".join(dependents) or "no other package"
-        lines.append(f"- `{package}` uses {dependencies_text}. A change to its interface affects {dependents_text}.")
-    return [Fact("\n".join(lines), "source code imports")] if lines else []
+        lines.append(t"- `{package}` uses {dependencies_text}. A change to its interface affects {dependents_text}.")
+    return [Fact(join_lines(*lines), "source code imports")] if lines else []
 
 
 def _list_subject_words(request: AdviceRequest) -> list[str]:
@@ -183,8 +185,8 @@ def _find_modules(package: str, words: Sequence[str]) -> list[code_index.Descrip
 
 
 def _describe_package(package: str, words: Sequence[str]) -> Fact:
-    lines = [f"- `{module.where}`: {module.text.splitlines()[0]}" for module in _find_modules(package, words)]
-    return Fact("\n".join([_load_packages()[package].text, "", *lines]).strip(), ARCHITECTURE_PAGE)
+    lines = [t"- `{module.where}`: {module.text.splitlines()[0]}" for module in _find_modules(package, words)]
+    return Fact(join_blocks(t"{_load_packages()[package].text}", join_lines(*lines)), ARCHITECTURE_PAGE)
 
 
 @cache
@@ -217,5 +219,5 @@ def _quote_section(words: Sequence[str]) -> list[Fact]:
         for page in DESIGN_PAGES:
             for title, text in manual_pages.read_whole_sections(page).items():
                 if word in _normalize_words(title).split():
-                    return [Fact(f"**{title}**\n\n{text}", f"{page}: {title}")]
+                    return [Fact(t"**{title}**\n\n{Template(text)}", f"{page}: {title}")]
     return []

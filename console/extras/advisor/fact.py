@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
+from string.templatelib import Template
 
 from msgspec import Struct
 
@@ -11,6 +12,7 @@ from console.model.incidents.diagnosis import AttachedFile, SuggestedAction
 from console.model.session.session_api import ReportsApi, SearchApi, TicketsApi
 from console.model.view import ComponentDetails, View
 from console.storage import Database
+from console.util.markdown import build_list, render, unescape
 from console.util.safe_output import clean_line
 
 from .wording import Question
@@ -19,9 +21,14 @@ from .wording import Question
 class Fact(Struct, frozen=True):
     """A statement for an answer, with its source."""
 
-    text: str
+    body: Template  # Markdown
     source: str
     proposals: tuple[SuggestedAction, ...] = ()  # suggested console commands
+
+    @property
+    def text(self) -> str:
+        """The statement without escapes, so that a model sees names and log lines as they are."""
+        return unescape(render(self.body))
 
 
 class FactSources(Struct, frozen=True):
@@ -66,7 +73,6 @@ def format_live_source(subject: str) -> str:
     return f"live state: {clean_line(subject, 60)}"
 
 
-def format_list(lines: Sequence[str], limit: int = 20) -> str:
-    """Format up to `limit` lines as a Markdown list, followed by a count of any omitted lines."""
-    shown_lines = [f"- {text}" for text in lines[:limit]]
-    return "\n".join([*shown_lines, f"- and {len(lines) - limit:,} more"] if len(lines) > limit else shown_lines)
+def format_list(items: Sequence[Template | str], limit: int = 20) -> Template:
+    """Format up to `limit` items as a Markdown list, followed by a count of any omitted items."""
+    return build_list([*items[:limit], t"and {len(items) - limit:,} more"] if len(items) > limit else items)

@@ -11,6 +11,7 @@ from console.model.incidents.correct_diagnosis import find_answer_word, is_usual
 from console.model.incidents.diagnosis import SuggestedAction
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.sim.scenarios import Scenario, load_scenarios
+from console.util.markdown import build_list, join_blocks
 
 from .fact import AdviceRequest, Fact
 
@@ -41,12 +42,12 @@ def describe_faults(request: AdviceRequest) -> list[Fact]:
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
     # A fault that is usually undetectable shares another fault type's diagnosis, but not its remediation.
     advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
-    text = f"**{spec.kind}**: {spec.title}. {spec.help} Symptoms: {spec.signature}."
+    text = t"**{spec.kind}**: {spec.title}. {spec.help} Symptoms: {spec.signature}."
     if client_impact := _find_client_effect(spec.kind, request):
-        text += f" Client impact: {client_impact}."
+        text += t" Client impact: {client_impact}."
     if advice is not None:
         remediation = advice.adapt_to(TYPICAL_CLUES).action.format(c="the target")
-        text += f"\n\nRemediation: {remediation}"
+        text += t"\n\nRemediation: {remediation}"
     return Fact(text, f"docs/reference/faults.md: {spec.kind}", propose_injection(spec, request))
 
 
@@ -110,20 +111,21 @@ def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
 
 def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
     """Explain how to distinguish two fault types, using their signatures and failure scenarios."""
-    lines = []
+    clues = []
     for kind in (first_kind, second_kind):
         signature = load_signatures().get(find_answer_word(kind))
         if signature is not None:
-            lines.append(f"- to confirm **{kind}**: {signature.confirm}")
+            clues.append(("to confirm", kind, signature.confirm))
 
     for kind, other_kind in ((first_kind, second_kind), (second_kind, first_kind)):
         for scenario in _list_scenarios(kind):
             for look_alike_id, difference in scenario.look_alikes.items():
                 if _has_kind(look_alike_id, other_kind):
-                    lines.append(f"- with **{other_kind}**: {difference}")
+                    clues.append(("with", other_kind, difference))
 
-    head = f"{first_kind} and {second_kind} look alike. How to distinguish them:"
-    return [Fact("\n".join([head, "", *dict.fromkeys(lines)]), "signatures and failure scenarios")] if lines else []
+    head = t"{first_kind} and {second_kind} look alike. How to distinguish them:"
+    items = build_list(t"{relation} **{kind}**: {clue}" for relation, kind, clue in dict.fromkeys(clues))
+    return [Fact(join_blocks(head, items), "signatures and failure scenarios")] if clues else []
 
 
 def _list_scenarios(kind: str) -> list[Scenario]:

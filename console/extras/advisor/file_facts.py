@@ -8,6 +8,7 @@ import stat
 from collections.abc import Mapping
 from enum import StrEnum
 from pathlib import Path
+from string.templatelib import Template
 from typing import Any, BinaryIO, NamedTuple
 
 from console.model.incidents.diagnosis import AttachedFile
@@ -16,6 +17,7 @@ from console.settings import get_config_path
 from console.util.input import caps, json_text, text_file, toml_text, yaml_text
 from console.util.input.log_stream import LogStream
 from console.util.input.shapes import read_mapping
+from console.util.markdown import join_lines, render
 from console.util.safe_output import clean_line, strip_unprintable
 from console.util.structs import replace
 
@@ -62,7 +64,7 @@ async def read_attached_file(stream: BinaryIO, name: str, mode: str) -> Attached
         summary.add_block(block)
         first_bytes += block[: MAX_BEGINNING_BYTES - len(first_bytes)]
         await asyncio.sleep(0)  # keep the UI responsive and allow cancellation
-    summary_text = summary.format(log.gaps) if first_bytes.strip() else ""
+    summary_text = render(summary.format(log.gaps)) if first_bytes.strip() else ""
     return AttachedFile(name, first_bytes.decode(errors="replace"), summary_text)
 
 
@@ -78,24 +80,24 @@ def check_file(request: AdviceRequest) -> list[Fact]:
     """Check the attached file and list its issues, most severe first."""
     file = request.material
     if file is None:
-        return [Fact("No file specified.", "the question")]
+        return [Fact(t"No file specified.", "the question")]
     name = clean_line(file.name, 120)
     if not file.text.strip():
-        return [Fact("The input is empty, so nothing was checked.", name)]
+        return [Fact(t"The input is empty, so nothing was checked.", name)]
     try:
         review = review_file(file)
     except UnreadableFileError as error:
-        return [Fact(f"Nothing was checked: {error}.", name)]
+        return [Fact(t"Nothing was checked: {error}.", name)]
     except UnsupportedFileError as error:
         return [Fact(_describe_unsupported(file, error), name)]
     return [Fact(format_weaknesses(review.weaknesses, review.checked_points), f"{name}, checked as {review.kind}")]
 
 
-def _describe_unsupported(file: AttachedFile, error: UnsupportedFileError) -> str:
-    text = f"Nothing was checked: {error}."
+def _describe_unsupported(file: AttachedFile, error: UnsupportedFileError) -> Template:
+    text = t"Nothing was checked: {error}."
     summary = LogSummary.from_text(file.text)
     if summary.is_log:
-        text += f"\n\nRead as a log: {summary.format()}"
+        text += t"\n\nRead as a log: {summary.format()}"
     return text
 
 
@@ -103,7 +105,8 @@ def summarize_log_file(request: AdviceRequest) -> list[Fact]:
     log = request.material
     if log is None or not (log.summary or log.text.strip()):
         return check_file(request)
-    return [Fact(log.summary or log_text.summarize_log(log.text), clean_line(log.name, 120))]
+    summary = Template(log.summary) if log.summary else log_text.summarize_log(log.text)
+    return [Fact(summary, clean_line(log.name, 120))]
 
 
 def plan_change(request: AdviceRequest) -> list[Fact]:
@@ -111,7 +114,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
     if request.material is None or not diff_file.is_diff(request.material.text):
         return []
     plan = diff_file.format_plan(request.material.text)
-    return [Fact(plan or "No library experiment covers this change.", "the experiment library")]
+    return [Fact(plan or t"No library experiment covers this change.", "the experiment library")]
 
 
 class FileKind(StrEnum):
@@ -225,14 +228,14 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
             inspected_count += 1
         ports = rows.get("ports", "")
         if "0.0.0.0:" in ports or "[::]:" in ports or ":::" in ports:
-            lines.append(f"- **{name}** listens on all interfaces: {ports}")
+            lines.append(t"- **{name}** listens on all interfaces: {ports}")
         if "production" in rows.get("labels", ""):
-            lines.append(f"- **{name}** is labeled production")
+            lines.append(t"- **{name}** is labeled production")
 
     if not inspected_count:
         return []
-    text = "\n".join(lines) or "All published ports are bound to loopback, and nothing is labeled production."
-    return [Fact(text, "live state: ports and labels")]
+    no_findings = t"All published ports are bound to loopback, and nothing is labeled production."
+    return [Fact(join_lines(*lines) if lines else no_findings, "live state: ports and labels")]
 
 
 def check_compose_file(request: AdviceRequest) -> list[Fact]:
@@ -241,13 +244,13 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
         return check_file(request)
     paths = _find_compose_paths(request)
     if not paths:
-        return [Fact("The cluster's Compose file is unknown; specify one.", "labels")]
+        return [Fact(t"The cluster's Compose file is unknown; specify one.", "labels")]
     facts = []
     for path in paths.split(",")[:MAX_COMPOSE_FILES]:
         try:
             file = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
         except OSError, ValueError:
-            facts.append(Fact(f"Failed to read the Compose file {clean_line(path, 200)}; specify one.", "labels"))
+            facts.append(Fact(t"Failed to read the Compose file {path:.200}; specify one.", "labels"))
         else:
             facts += check_file(replace(request, material=file))
     return facts
@@ -270,9 +273,9 @@ def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - 
         data = toml_text.decode_toml(path.read_bytes()[: caps.SETTINGS_FILE.most_bytes], caps.SETTINGS_FILE)
         shared_permissions = path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
     except FileNotFoundError:
-        return [Fact("There is no config file, so the defaults apply: one target at a time.", str(path))]
+        return [Fact(t"There is no config file, so the defaults apply: one target at a time.", str(path))]
     except (OSError, ValueError) as error:
-        return [Fact(f"Failed to read the config file: {error}.", str(path))]
+        return [Fact(t"Failed to read the config file: {error}.", str(path))]
     weaknesses = settings_file.find_weaknesses(data)
     if shared_permissions and any(w.gravity == "critical" for w in weaknesses):
         weaknesses.append(Weakness("critical", str(path), "readable by other users on this host", "`chmod 600`."))

@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from string.templatelib import Template
 
 from msgspec import Struct
 
@@ -26,6 +27,7 @@ from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs
 from console.storage.started_runs import INTERRUPTED
 from console.util.finite_number import parse_int
 from console.util.formatting import format_utc_minute, pluralize
+from console.util.markdown import build_list, build_numbered_list, join_blocks, join_lines
 
 from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair
@@ -93,38 +95,37 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     db = request.sources.db
     how_to_start = "`chaos-console drill run` starts the first."
     if db is None:
-        return [Fact(f"No drill history found. {how_to_start}", "drills")]
+        return [Fact(t"No drill history found. {how_to_start}", "drills")]
     try:
         user_attempts = await drill_attempts.list_attempts(db, read_login()["user"])
     except StorageError as error:
-        return [Fact(f"Failed to read your drill history: {error}.", "drills")]
+        return [Fact(t"Failed to read your drill history: {error}.", "drills")]
     if not user_attempts:
-        return [Fact(f"You have not attempted any drills yet. {how_to_start}", "drills")]
+        return [Fact(t"You have not attempted any drills yet. {how_to_start}", "drills")]
 
     passed = {attempt.drill for attempt in user_attempts if attempt.passed}
     failed = Counter(attempt.drill for attempt in user_attempts if not attempt.passed and attempt.drill not in passed)
     slow = [attempt for attempt in user_attempts if attempt.passed and attempt.seconds > SLOW_ATTEMPT_S]
-    lines = [f"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed."]
-    lines += [f"- not passed yet: {name}, tried {count} times" for name, count in failed.most_common(3)]
+    lines = [t"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed."]
+    lines += [t"- not passed yet: {name}, tried {count} times" for name, count in failed.most_common(3)]
     if any(attempt.hints for attempt in user_attempts):
         hint_count = sum(attempt.hints for attempt in user_attempts)
-        lines.append(f"- hints cost you {hint_count * POINTS_PER_HINT} points so far")
+        lines.append(t"- hints cost you {hint_count * POINTS_PER_HINT} points so far")
     if len(slow) > 2:
-        lines.append("- your answers are correct but slow: find the outlier column first, then the cause")
-    return [Fact("\n".join(lines), "your drills")]
+        lines.append(t"- your answers are correct but slow: find the outlier column first, then the cause")
+    return [Fact(join_lines(*lines), "your drills")]
 
 
 def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the same for every question
     """Return a general troubleshooting checklist, which is the same for every question."""
-    return [
-        Fact(
-            "1. Client impact: check throughput, errors and latency. With no impact, it can wait.\n2. Outliers: "
-            "compare the stores and start with the one that differs.\n3. Failure mode: refused means down, "
-            "unresponsive means paused or partitioned, slow means starved or lossy.\n4. Sources: Docker, probes, PD, "
-            "clients. PD detects failures last.\n5. Counterevidence: check what would prove you wrong before you act.",
-            "troubleshooting method",
-        )
-    ]
+    steps = (
+        "Client impact: check throughput, errors and latency. With no impact, it can wait.",
+        "Outliers: compare the stores and start with the one that differs.",
+        "Failure mode: refused means down, unresponsive means paused or partitioned, slow means starved or lossy.",
+        "Sources: Docker, probes, PD, clients. PD detects failures last.",
+        "Counterevidence: check what would prove you wrong before you act.",
+    )
+    return [Fact(build_numbered_list(steps), "troubleshooting method")]
 
 
 async def describe_history(request: AdviceRequest) -> list[Fact]:
@@ -135,7 +136,7 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     try:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
-        return [Fact(f"Failed to read tickets: {error}.", "tickets")]
+        return [Fact(t"Failed to read tickets: {error}.", "tickets")]
     all_runs = await _list_readable_runs(request)
 
     named_components = _list_named_components(request)
@@ -161,14 +162,13 @@ def _summarize_period(
     }
     counts = [pluralize(count, noun) for noun, count in counts_by_noun.items() if count]
 
-    lines = [f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}.", ""]
-    lines += [f"- {_format_ticket(ticket)}" for ticket in tickets[:MAX_SHOWN]]
-    lines += [f"- {_format_run(run)}" for run in experiment_runs[:MAX_SHOWN]]
+    head = t"{period.name}: {', '.join(counts) or NOTHING_RECORDED}."
+    items = [*map(_format_ticket, tickets[:MAX_SHOWN]), *map(_format_run, experiment_runs[:MAX_SHOWN])]
     if injections:
-        lines.append(f"- injected: {', '.join(injections[:MAX_SHOWN])}")
+        items.append(t"injected: {', '.join(injections[:MAX_SHOWN])}")
 
     proposals = (SuggestedAction("incidents", "shows tickets with their history"),) if tickets else ()
-    return Fact("\n".join(lines).strip(), "tickets, runs and injections", proposals)
+    return Fact(join_blocks(head, build_list(items)), "tickets, runs and injections", proposals)
 
 
 def _list_named_components(request: AdviceRequest) -> set[str]:
@@ -217,32 +217,32 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
     try:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
-        return [Fact(f"Failed to read tickets: {error}.", "tickets")]
+        return [Fact(t"Failed to read tickets: {error}.", "tickets")]
     if request.question.tickets:
         return await _describe_named_tickets(all_tickets, request)
 
     subjects = {*_list_named_components(request), *request.question.faults}
     matching_tickets = [t for t in all_tickets if subjects & {*t.component.split(","), str(t.diagnosis.get("fault"))}]
     if subjects and not matching_tickets:
-        return [Fact(f"There is no ticket about {', '.join(sorted(subjects))}.", "tickets")]
+        return [Fact(t"There is no ticket about {', '.join(sorted(subjects))}.", "tickets")]
     listed_tickets = matching_tickets or list(all_tickets)
     if not listed_tickets:
-        return [Fact("There are no tickets: no lasting incident has been detected on this cluster.", "tickets")]
+        return [Fact(t"There are no tickets: no lasting incident has been detected on this cluster.", "tickets")]
 
     open_count = sum(t.is_open for t in listed_tickets)
     open_text = f"{open_count} still open" if open_count else "all have ended"
-    head = f"{pluralize(len(listed_tickets), 'ticket')}; {open_text}."
+    head = t"{pluralize(len(listed_tickets), 'ticket')}; {open_text}."
     if request.question.has_match(r"\b(long(est)?|worst)\b"):
         listed_tickets.sort(key=_measure_duration, reverse=True)
-        head += f" The longest is {listed_tickets[0].id}."
+        head += t" The longest is {listed_tickets[0].id}."
     elif not matching_tickets and request.question.has_match(r"\b(most|often)\b"):
-        head += f" Most often: {_find_most_affected(listed_tickets)}."
+        head += t" Most often: {_find_most_affected(listed_tickets)}."
 
     shown_tickets = listed_tickets[:MAX_SHOWN]
-    rows = [f"- {_format_ticket(ticket)}" for ticket in shown_tickets]
+    rows = build_list(map(_format_ticket, shown_tickets))
     shown_ids = ", ".join(ticket.id for ticket in shown_tickets)
     proposals = (SuggestedAction("incidents", "shows tickets with their history"),)
-    return [Fact("\n".join([head, "", *rows]), f"tickets {shown_ids}", proposals)]
+    return [Fact(join_blocks(head, rows), f"tickets {shown_ids}", proposals)]
 
 
 async def _describe_named_tickets(all_tickets: Sequence[Ticket], request: AdviceRequest) -> list[Fact]:
@@ -252,7 +252,7 @@ async def _describe_named_tickets(all_tickets: Sequence[Ticket], request: Advice
     known_ids = {ticket.id for ticket in all_tickets}
     missing_ids = [ticket_id for ticket_id in named_ids if ticket_id not in known_ids]
     if missing_ids:
-        facts.append(Fact(f"There is no ticket {', '.join(missing_ids)}.", "tickets"))
+        facts.append(Fact(t"There is no ticket {', '.join(missing_ids)}.", "tickets"))
     return facts
 
 
@@ -270,28 +270,27 @@ def _measure_duration(ticket: Ticket) -> float:
     return (ticket.over_wall or time.time()) - ticket.began_wall
 
 
-def _format_ticket(ticket: Ticket) -> str:
+def _format_ticket(ticket: Ticket) -> Template:
     end_text = "ongoing" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f}s"
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     origin = ", deliberately injected" if ticket.injection else ""
     return (
-        f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
-        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}{origin}"
+        t"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
+        t"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}{origin}"
     )
 
 
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
-    lines = [f"{_format_ticket(ticket)}. {_find_current_narrative(ticket, request)}".strip()]
+    blocks = [t"{_format_ticket(ticket)}. {_find_current_narrative(ticket, request)}"]
     if ticket.is_open and not ticket.injection and ticket.action:
-        lines += ["", f"What to do: {ticket.action}"]
+        blocks.append(t"What to do: {ticket.action}")
 
-    notes = [f"- {event.label}: {event.text}" for event in history if event.what in _SHOWN_TICKET_EVENTS]
-    if notes:
-        lines += ["", *notes[-MAX_SHOWN:]]
+    notes = [t"{event.label}: {event.text}" for event in history if event.what in _SHOWN_TICKET_EVENTS]
+    blocks.append(build_list(notes[-MAX_SHOWN:]))
 
     proposals = (SuggestedAction("incidents", f"shows {ticket.id} with its evidence"),)
-    return Fact("\n".join(lines), f"ticket {ticket.id}", proposals)
+    return Fact(join_blocks(*blocks), f"ticket {ticket.id}", proposals)
 
 
 def _find_current_narrative(ticket: Ticket, request: AdviceRequest) -> str:
@@ -314,10 +313,10 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     try:
         all_runs = await request.sources.reports.list_runs()
     except UnavailableError as error:
-        return [Fact(f"Failed to read runs: {error}.", "reports")]
+        return [Fact(t"Failed to read runs: {error}.", "reports")]
     if not all_runs:
         return [
-            Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists available experiments"),))
+            Fact(t"There are no runs yet.", "reports", (SuggestedAction("experiments", "lists available experiments"),))
         ]
 
     question = request.question
@@ -339,19 +338,18 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_run(run: ReportEntry, earlier_runs: Sequence[ReportEntry] = ()) -> Fact:
-    lines = [_format_run(run)]
+    blocks = [_format_run(run)]
     if earlier_runs:
-        lines += ["", "Earlier runs:", ""]
-        lines += [f"- {_format_run(earlier_run)}" for earlier_run in earlier_runs]
-    return Fact("\n".join(lines), f"run {run.id}", (SuggestedAction("reports", "shows its report"),))
+        blocks += [t"Earlier runs:", build_list(map(_format_run, earlier_runs))]
+    return Fact(join_blocks(*blocks), f"run {run.id}", (SuggestedAction("reports", "shows its report"),))
 
 
 def _list_unconfirmed(all_runs: Sequence[ReportEntry]) -> Fact:
     """Return the runs that were rejected, failed or interrupted, newest first."""
     unconfirmed_runs = [r for r in all_runs if r.status in _UNCONFIRMED_STATUSES]
-    head = f"{len(unconfirmed_runs)} of {pluralize(len(all_runs), 'run')} ended without a confirmed hypothesis."
-    lines = [f"- {_format_run(r)}" for r in unconfirmed_runs[:MAX_SHOWN]]
-    return Fact("\n".join([head, "", *lines]).strip(), "runs", (SuggestedAction("reports", "shows their reports"),))
+    head = t"{len(unconfirmed_runs)} of {pluralize(len(all_runs), 'run')} ended without a confirmed hypothesis."
+    rows = build_list(map(_format_run, unconfirmed_runs[:MAX_SHOWN]))
+    return Fact(join_blocks(head, rows), "runs", (SuggestedAction("reports", "shows their reports"),))
 
 
 def _matches_question(run: ReportEntry, request: AdviceRequest) -> bool:
@@ -362,13 +360,13 @@ def _matches_question(run: ReportEntry, request: AdviceRequest) -> bool:
     return by_title or is_named or any(fault in run.id for fault in request.question.faults)
 
 
-def _format_run(run: ReportEntry) -> str:
+def _format_run(run: ReportEntry) -> Template:
     detection_text = "" if run.detection_s is None else f", detected after {run.detection_s:.1f}s"
     recovery_text = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f}s"
     reason = f": {run.why}" if run.why else ""
     return (
-        f"**{run.experiment}** ({format_utc_minute(run.began_wall)}): "
-        f"{run.status}{detection_text}{recovery_text}{reason}"
+        t"**{run.experiment}** ({format_utc_minute(run.began_wall)}): "
+        t"{run.status}{detection_text}{recovery_text}{reason}"
     )
 
 
@@ -384,20 +382,20 @@ async def _build_comparison(request: AdviceRequest, first_run: ReportEntry, seco
     try:
         comparison = await request.sources.reports.compare(first_run.id, second_run.id)
     except UnavailableError as error:
-        return [Fact(f"They cannot be compared: {error}.", "reports")]
-    rows = [f"- {r.name}: {r.first}, then {r.second}" for r in comparison.rows if r.first != r.second]
+        return [Fact(t"They cannot be compared: {error}.", "reports")]
+    rows = build_list(t"{r.name}: {r.first}, then {r.second}" for r in comparison.rows if r.first != r.second)
     head = (
-        f"{comparison.first.experiment} ({comparison.first.id}) and "
-        f"{comparison.second.experiment} ({comparison.second.id}):"
+        t"{comparison.first.experiment} ({comparison.first.id}) and "
+        t"{comparison.second.experiment} ({comparison.second.id}):"
     )
-    return [Fact("\n".join([head, "", *rows]), f"runs {comparison.first.id}, {comparison.second.id}")]
+    return [Fact(join_blocks(head, rows), f"runs {comparison.first.id}, {comparison.second.id}")]
 
 
 async def compare_runs(request: AdviceRequest) -> list[Fact]:
     """Compare the two named runs, or the two newest."""
     all_runs = await _list_readable_runs(request)
     if len(all_runs) < 2:
-        return [Fact("A comparison requires two runs.", "reports")]
+        return [Fact(t"A comparison requires two runs.", "reports")]
     named_runs = [r for r in all_runs if r.id in request.question.text]
     first_run, second_run = named_runs if len(named_runs) == 2 else all_runs[:2]
     return await _build_comparison(request, first_run, second_run)
@@ -413,7 +411,7 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
     records = [
         hit for hit in results if hit.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)
     ]
-    return [Fact(f"{hit.title}: {hit.snippet}", f"{hit.where.label} {hit.name}") for hit in records[:MAX_FOUND]]
+    return [Fact(t"{hit.title}: {hit.snippet}", f"{hit.where.label} {hit.name}") for hit in records[:MAX_FOUND]]
 
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
@@ -435,12 +433,12 @@ async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
         experiment = check_experiment(read_document(path))
         if isinstance(experiment, Experiment) and experiment.title not in latest_by_experiment:
             text = (
-                f"Try the `{experiment.name}` experiment, which has not been run yet. It tests: {experiment.hypothesis}"
+                t"Try the `{experiment.name}` experiment, which has not been run yet. It tests: {experiment.hypothesis}"
             )
             return [Fact(text, f"library: {experiment.name}", (SuggestedAction("experiments", "view and run it"),))]
 
     for run in latest_by_experiment.values():
         if run.status == "HYPOTHESIS_REJECTED":
-            text = "All library experiments have been run. This one was rejected and is worth rerunning"
-            return [Fact(f"{text}: {_format_run(run)}", run.id)]
+            text = t"All library experiments have been run. This one was rejected and is worth rerunning"
+            return [Fact(t"{text}: {_format_run(run)}", run.id)]
     return []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from string.templatelib import Template
 from typing import NamedTuple
 
 from console.model.fault_types import FAULTS
@@ -11,6 +12,7 @@ from console.model.session.session_api import UnavailableError
 from console.monitor.diagnose.commands import KnownComponent, fill_commands
 from console.monitor.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.util.formatting import format_utc_minute
+from console.util.markdown import build_indented_code, build_list, build_numbered_list, join_blocks, join_lines
 
 from .checks import log_text
 from .fact import AdviceRequest, Fact, format_live_source
@@ -59,25 +61,25 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
 
     incident, diagnosis = subject
     onset = diagnosis.onset or incident.began
-    head = f"{incident.component}: started {request.view.cluster.t - onset:.0f}s ago"
+    head = t"{incident.component}: started {request.view.cluster.t - onset:.0f}s ago"
     if onset < 0:
-        lines = [f"{head}, before this console connected.", "", "Time to detect is therefore unknown."]
+        body = t"{head}, before this console connected.\n\nTime to detect is therefore unknown."
     else:
-        lines = [f"{head}. Detected by:", "", *_list_detection_times(incident)]
+        body = join_blocks(t"{head}. Detected by:", _list_detection_times(incident))
 
     proposals = (SuggestedAction("timeline", "full event timeline"),)
-    return [Fact("\n".join(lines), format_live_source(incident.id), proposals)]
+    return [Fact(body, format_live_source(incident.id), proposals)]
 
 
-def _list_detection_times(incident: Incident) -> list[str]:
+def _list_detection_times(incident: Incident) -> Template:
     """List each source's time to detect, fastest first, and then the sources that have detected nothing."""
     times_by_source = incident.find_detection_times()
     fastest_first = sorted(times_by_source, key=lambda source: times_by_source[source])
-    rows = [f"- {source}: after {times_by_source[source] - incident.began:.1f}s" for source in fastest_first]
+    rows = [t"- {source}: after {times_by_source[source] - incident.began:.1f}s" for source in fastest_first]
     silent_sources = [source for source in ("docker", "probe", "pd", "workload") if source not in times_by_source]
     if silent_sources:
-        rows.append(f"- {', '.join(silent_sources)}: not detected so far")
-    return rows
+        rows.append(t"- {', '.join(silent_sources)}: not detected so far")
+    return join_lines(*rows)
 
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
@@ -95,14 +97,14 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
     if named_components:
         matching_tickets = [t for t in matching_tickets if named_components.intersection(t.component.split(","))]
     if not matching_tickets:
-        return Fact("No incident has been detected.", format_live_source("incidents"))
+        return Fact(t"No incident has been detected.", format_live_source("incidents"))
 
     ticket = max(matching_tickets, key=lambda t: t.began_wall)
     head = (
-        f"The last incident was **{ticket.id}** ({ticket.component}: {ticket.symptom}, "
-        f"{format_utc_minute(ticket.began_wall)} UTC). Detected, in seconds after it began:"
+        t"The last incident was **{ticket.id}** ({ticket.component}: {ticket.symptom}, "
+        t"{format_utc_minute(ticket.began_wall)} UTC). Detected, in seconds after it began:"
     )
-    return Fact("\n".join([head, "", *(f"- {line}" for line in ticket.evidence)]), f"ticket {ticket.id}")
+    return Fact(join_blocks(head, build_list(ticket.evidence)), f"ticket {ticket.id}")
 
 
 async def describe_log(request: AdviceRequest) -> list[Fact]:
@@ -112,20 +114,20 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
     if not names and subject is not None:
         names = subject.incident.components
     if request.sources.read_details is None:
-        return [Fact("Logs are unavailable.", format_live_source("logs"))]
+        return [Fact(t"Logs are unavailable.", format_live_source("logs"))]
     if not names:
-        return [Fact("Name the component whose log you want to see.", format_live_source("logs"))]
+        return [Fact(t"Name the component whose log you want to see.", format_live_source("logs"))]
 
     name = names[0]
     details = await request.sources.read_details(name)
     proposals = (SuggestedAction(f"details {name}", "follows the full log"),)
     if details.error or not details.log:
         reason = details.error or "it is empty"
-        return [Fact(f"Failed to read the {name} log: {reason}.", format_live_source("logs"), proposals)]
+        return [Fact(t"Failed to read the {name} log: {reason}.", format_live_source("logs"), proposals)]
 
     summary = log_text.summarize_log("\n".join(details.log))
-    last_lines = "\n".join(f"    {line[:MAX_LINE_LENGTH]}" for line in details.log[-MAX_LOG_LINES:])
-    return [Fact(f"**{name}**: {summary}\n\nIts last lines:\n\n{last_lines}", f"log of {name}", proposals)]
+    last_lines = build_indented_code(line[:MAX_LINE_LENGTH] for line in details.log[-MAX_LOG_LINES:])
+    return [Fact(t"**{name}**: {summary}\n\nIts last lines:\n\n{last_lines}", f"log of {name}", proposals)]
 
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
@@ -137,12 +139,12 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     incident, diagnosis = subject
     paragraphs = _answer_either_or(request, diagnosis)
     for hypothesis in diagnosis.hypotheses[:MAX_HYPOTHESES]:
-        lines = [f"**{hypothesis.fault} of {hypothesis.component}**, {hypothesis.confidence:.0%}", ""]
-        lines += [f"- for: {text}" for text in hypothesis.supporting[:3]]
-        lines += [f"- against: {text}" for text in hypothesis.against[:2]]
+        lines = [t"**{hypothesis.fault} of {hypothesis.component}**, {hypothesis.confidence:.0%}", t""]
+        lines += [t"- for: {text}" for text in hypothesis.supporting[:3]]
+        lines += [t"- against: {text}" for text in hypothesis.against[:2]]
         if hypothesis.test:
-            lines.append(f"- deciding test: {hypothesis.test}")
-        paragraphs.append("\n".join(lines))
+            lines.append(t"- deciding test: {hypothesis.test}")
+        paragraphs.append(join_lines(*lines))
     if not paragraphs:
         return []
 
@@ -150,17 +152,17 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     ambiguity = diagnosis.ambiguity
     if ambiguity is not None and ambiguity.probe:
         proposals = (SuggestedAction("decide", f"runs that test: {ambiguity.test}"),)
-    return [Fact("\n\n".join(paragraphs), format_live_source(f"{incident.id}, rule-based"), proposals)]
+    return [Fact(join_blocks(*paragraphs), format_live_source(f"{incident.id}, rule-based"), proposals)]
 
 
-def _answer_either_or(request: AdviceRequest, diagnosis: Diagnosis) -> list[str]:
+def _answer_either_or(request: AdviceRequest, diagnosis: Diagnosis) -> list[Template]:
     """Return "Neither." if the question offers two causes and the diagnosis confidently names a third."""
     offered_causes = [cause for cause in _CAUSES if cause in request.question.words]
     fault = FAULTS.get(diagnosis.fault)
     if len(offered_causes) < 2 or fault is None or diagnosis.confidence < MIN_SURE_CONFIDENCE:
         return []
     is_offered = any(cause in f"{fault.family} {fault.kind}" for cause in offered_causes)
-    return [] if is_offered else ["Neither."]
+    return [] if is_offered else [t"Neither."]
 
 
 def describe_action(request: AdviceRequest) -> list[Fact]:
@@ -170,12 +172,11 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
         return []
     diagnosis = subject.diagnosis
     if diagnosis.is_over or not diagnosis.action:
-        return [Fact("No action is needed.", format_live_source("incidents"))]
+        return [Fact(t"No action is needed.", format_live_source("incidents"))]
 
-    lines = [diagnosis.action, *(f"    {command}" for command in diagnosis.commands[:3])]
-    if diagnosis.risks:
-        lines.append("\n".join(f"- risk: {risk}" for risk in diagnosis.risks))
-    return [Fact("\n\n".join(lines), format_live_source("rule-based advice"))]
+    commands = (build_indented_code([command]) for command in diagnosis.commands[:3])
+    risks = build_list(t"risk: {risk}" for risk in diagnosis.risks)
+    return [Fact(join_blocks(t"{diagnosis.action}", *commands, risks), format_live_source("rule-based advice"))]
 
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
@@ -193,28 +194,23 @@ def _build_runbook(kind: str) -> Fact:
     advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
     placeholders = KnownComponent("COMPONENT", "CONTAINER", store_id="STORE_ID", network="NETWORK")
     steps = [
-        f"Confirm the diagnosis. {advice.confirm}",
-        advice.action.format(c=placeholders.name),
-        *(f"`{command}`" for command in fill_commands(advice, placeholders)),
-        "Verify recovery: wait until the header is GREEN and throughput is back to baseline.",
+        t"Confirm the diagnosis. {advice.confirm}",
+        t"{advice.action.format(c=placeholders.name)}",
+        *(t"`{command}`" for command in fill_commands(advice, placeholders)),
+        t"Verify recovery: wait until the header is GREEN and throughput is back to baseline.",
     ]
-
-    lines = [f"**{kind}**", ""]
-    lines += [f"{number}. {step}" for number, step in enumerate(steps, 1)]
-    if advice.risks:
-        lines.append("")
-        lines += [f"- risk: {risk}" for risk in advice.risks]
-    return Fact("\n".join(lines), f"advice on {kind}")
+    risks = build_list(t"risk: {risk}" for risk in advice.risks)
+    return Fact(join_blocks(t"**{kind}**", build_numbered_list(steps), risks), f"advice on {kind}")
 
 
 def describe_handover(request: AdviceRequest) -> list[Fact]:
     """Summarize the cluster and console state for a shift handover."""
     view = request.view
-    lines = [f"- disarmed: {view.disarmed}"] if view.disarmed else ["- armed: faults can be injected"]
+    lines = [t"- disarmed: {view.disarmed}"] if view.disarmed else [t"- armed: faults can be injected"]
     if view.read_only:
-        lines.append("- read-only")
+        lines.append(t"- read-only")
     if view.load_on is not None:
-        lines.append("- the workload is on" if view.load_on else "- the workload is off")
+        lines.append(t"- the workload is on" if view.load_on else t"- the workload is off")
     if view.experiment and view.experiment.running:
-        lines.append(f"- running experiment: {view.experiment.name}")
-    return [*describe_cluster_state(request), Fact("\n".join(lines), format_live_source("console"))]
+        lines.append(t"- running experiment: {view.experiment.name}")
+    return [*describe_cluster_state(request), Fact(join_lines(*lines), format_live_source("console"))]

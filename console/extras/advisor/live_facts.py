@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from string.templatelib import Template
 
 from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
@@ -15,6 +16,7 @@ from console.model.incidents.incident import Incident
 from console.model.results.measures import MEASURES_BY_NAME, find_last_interval, measure_stores_p99_ms
 from console.model.view import View
 from console.util.formatting import pluralize
+from console.util.markdown import build_indented_code, build_list, join_blocks
 
 from . import key_names
 from .fact import AdviceRequest, Fact, format_list, format_live_source
@@ -23,9 +25,9 @@ MOST_INCIDENTS = 3
 MAX_REASONS = 5
 MAX_COMPONENTS = 4
 MAX_COMMANDS = 3
-NOTHING_INJECTED = "No active faults. `ctrl+r` reverts all faults at any time."
+NOTHING_INJECTED = t"No active faults. `ctrl+r` reverts all faults at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
-DRILL_NOTICE = "In a drill, you diagnose the fault. Submit with `:answer KIND COMPONENT`."
+DRILL_NOTICE = t"In a drill, you diagnose the fault. Submit with `:answer KIND COMPONENT`."
 FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that mentions one of these keys is about injection
 _INJECTING_ACTIONS = {"inject", "experiments", "confirm"}
 
@@ -45,7 +47,7 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
     matching_incidents = [i for i in open_incidents if set(i.components) & named_components]
     facts = []
     if named_components and not matching_incidents:
-        text = f"No fault has been detected in {', '.join(sorted(named_components))} itself."
+        text = t"No fault has been detected in {', '.join(sorted(named_components))} itself."
         facts = [Fact(text, format_live_source("incidents")), *describe_components(request)]
 
     if open_incidents:
@@ -69,7 +71,7 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
 
     (state,) = describe_cluster_state(request)
     message = "No action is needed." if view.level is Level.GREEN else "No incident is open."
-    return [Fact(f"{message} {state.text}", state.source)]
+    return [Fact(t"{message} {state.body}", state.source)]
 
 
 def _recommend_repair(incident: Incident, view: View) -> Fact:
@@ -85,13 +87,13 @@ def _recommend_repair(incident: Incident, view: View) -> Fact:
         action = _format_action(diagnosis)
     else:
         return _explain_incident(incident, view)
-    text = f"{action}\n\nCause: **{diagnosis.fault} of {diagnosis.component}**."
+    text = t"{action}\n\nCause: **{diagnosis.fault} of {diagnosis.component}**."
     return Fact(text, format_live_source(f"{incident.id}, rule-based"), reverts)
 
 
-def _format_action(diagnosis: Diagnosis) -> str:
-    commands = "".join(f"\n\n    {command}" for command in diagnosis.commands[:MAX_COMMANDS])
-    return f"{diagnosis.action}{commands}"
+def _format_action(diagnosis: Diagnosis) -> Template:
+    commands = (build_indented_code([command]) for command in diagnosis.commands[:MAX_COMMANDS])
+    return join_blocks(t"{diagnosis.action}", *commands)
 
 
 def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
@@ -116,16 +118,16 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     proposals = [SuggestedAction(f"details {name}", "its container and its log")] if name else []
     if diagnosis is None:
         findings_text = "; ".join(f.text for f in incident.findings[:3])
-        return Fact(f"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
+        return Fact(t"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
 
-    cause = f"**{diagnosis.fault} of {diagnosis.component}** ({format_confidence(diagnosis.confidence)})"
-    text = f"{diagnosis.narrative}\n\nRule-based diagnosis: {cause}."
+    cause = t"**{diagnosis.fault} of {diagnosis.component}** ({format_confidence(diagnosis.confidence)})"
+    text = t"{diagnosis.narrative}\n\nRule-based diagnosis: {cause}."
     reverts = propose_reverts(view, incident.components)
     if not diagnosis.is_over:
         if reverts:
-            text += f"\n\n{_describe_own_fault(view, incident.components)}"
+            text += t"\n\n{_describe_own_fault(view, incident.components)}"
         elif with_action and diagnosis.action:
-            text += f"\n\nWhat to do: {_format_action(diagnosis)}"
+            text += t"\n\nWhat to do: {_format_action(diagnosis)}"
 
     if diagnosis.ambiguity is not None:
         alternatives = " from ".join(diagnosis.ambiguity.between)
@@ -133,10 +135,10 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     return Fact(text, format_live_source(f"{incident.id}, rule-based"), (*reverts, *proposals))
 
 
-def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
+def _describe_own_fault(view: View, components: tuple[str, ...]) -> Template:
     """Return a message that says this console injected the fault, how to revert it, and when it ends."""
     injections = [i for i in view.active if not components or _targets_any(i, components)]
-    return f"This console injected it: `ctrl+r` reverts it. It {_describe_end(injections[-1], view)}."
+    return t"This console injected it: `ctrl+r` reverts it. It {_describe_end(injections[-1], view)}."
 
 
 def _targets_any(injection: Injection, components: tuple[str, ...]) -> bool:
@@ -174,7 +176,7 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
     unhealthy_text = f" Unhealthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
     ops = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
     load_text = "" if ops is None else f"; throughput is {ops:,.0f} ops/s"
-    text = f"The cluster is {view.level.value}: {', '.join(parts)}{load_text}.{unhealthy_text}"
+    text = t"The cluster is {view.level.value}: {', '.join(parts)}{load_text}.{unhealthy_text}"
     return [Fact(text, format_live_source("health"))]
 
 
@@ -186,7 +188,7 @@ def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
     unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known_names]
     if not unknown:
         return []
-    return [Fact(f"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))]
+    return [Fact(t"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))]
 
 
 def describe_components(request: AdviceRequest) -> list[Fact]:
@@ -214,7 +216,7 @@ def _describe_component(name: str, view: View) -> Fact:
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
         lines.append(f"CPU {instance.stats.cpu_pct:.0f}% of a core, memory {instance.stats.mem >> 20} MiB")
     return Fact(
-        f"**{name}**: {'; '.join(lines) or 'no data is available'}.",
+        t"**{name}**: {'; '.join(lines) or 'no data is available'}.",
         format_live_source(name),
         (SuggestedAction(f"details {name}", "shows its details and log"),),
     )
@@ -242,10 +244,10 @@ def describe_members(request: AdviceRequest) -> list[Fact]:
     cluster = request.view.cluster
     followers = [n for n in list_components(cluster, Role.PD) if n != cluster.leader]
     if cluster.leader is None:
-        return [Fact(f"No PD leader is known; members: {', '.join(followers) or 'none'}.", format_live_source("PD"))]
+        return [Fact(t"No PD leader is known; members: {', '.join(followers) or 'none'}.", format_live_source("PD"))]
 
     label = "follower" if len(followers) == 1 else "followers"
-    text = f"**{cluster.leader}** is the PD leader; {label}: {', '.join(followers) or 'none'}."
+    text = t"**{cluster.leader}** is the PD leader; {label}: {', '.join(followers) or 'none'}."
     return [Fact(text, format_live_source("PD"), (SuggestedAction(f"details {cluster.leader}"),))]
 
 
@@ -273,7 +275,7 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
         message += f" {min(busiest_stores, key=natural_sort_key)} has the most leaders."
     elif len(leaders_by_store) > 1:
         message += " All lead the same number of regions."
-    return [Fact(f"{message}\n\n{format_list(store_lines)}", format_live_source("stores"))]
+    return [Fact(t"{message}\n\n{format_list(store_lines)}", format_live_source("stores"))]
 
 
 def describe_versions(request: AdviceRequest) -> list[Fact]:
@@ -290,23 +292,24 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
             parts.append(f"image {instance.image}")
         if parts:
             lines.append(f"{name}: {', '.join(parts)}")
-    return [Fact(format_list(lines) or "The running versions are unknown.", format_live_source("PD and the platform"))]
+    body = format_list(lines) if lines else t"The running versions are unknown."
+    return [Fact(body, format_live_source("PD and the platform"))]
 
 
 def describe_regions(request: AdviceRequest) -> list[Fact]:
     """Return the number of regions, and how many have problems."""
     regions = request.view.cluster.regions
     if regions.total is None:
-        return [Fact("PD has not reported the number of regions.", format_live_source("regions"))]
+        return [Fact(t"PD has not reported the number of regions.", format_live_source("regions"))]
 
     total = pluralize(regions.total, "region")
     problems = ", ".join(f"{count} {kind}" for kind, count in sorted(regions.counts.items()) if count)
     if lost_replicas := _describe_lost_replicas(request):
-        text = f"{total}. {lost_replicas}. PD, which lags, reports {problems or 'no problems'}."
+        text = t"{total}. {lost_replicas}. PD, which lags, reports {problems or 'no problems'}."
     elif problems:
-        text = f"{total}; with problems: {problems}."
+        text = t"{total}; with problems: {problems}."
     else:
-        text = f"{total}; PD reports all as fully replicated."
+        text = t"{total}; PD reports all as fully replicated."
     return [Fact(text, format_live_source("regions"))]
 
 
@@ -331,8 +334,8 @@ def describe_data_safety(request: AdviceRequest) -> list[Fact]:
     if request.cluster_view is None:
         return []
     (regions,) = describe_regions(request)
-    limit = "Only the consistency check detects data loss; press `C` to start it."
-    return [Fact(f"Now: {regions.text} {limit}", regions.source)]
+    limit = t"Only the consistency check detects data loss; press `C` to start it."
+    return [Fact(t"Now: {regions.body} {limit}", regions.source)]
 
 
 def describe_load(request: AdviceRequest) -> list[Fact]:
@@ -344,8 +347,8 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
     source = format_live_source("clients")
     if throughput is None:
         if is_load_running(cluster) is False:  # None means unknown
-            return [Fact("No throughput data: the workload is off.", source, (SuggestedAction("load"),))]
-        return [Fact("No throughput data: no client has reported yet.", source)]
+            return [Fact(t"No throughput data: the workload is off.", source, (SuggestedAction("load"),))]
+        return [Fact(t"No throughput data: no client has reported yet.", source)]
 
     baseline = request.view.impact.baseline_ops
     message = f"Throughput is {throughput:,.0f} ops/s"
@@ -365,25 +368,25 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
         message += f"; p99 since the client started is {last_interval.p99_us / 1000:.1f}ms"
 
     proposals = (SuggestedAction("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
-    return [Fact(f"{message}.", source, proposals)]
+    return [Fact(t"{message}.", source, proposals)]
 
 
 def describe_injections(request: AdviceRequest) -> list[Fact]:
     """Return the active injections of this console, and how to revert them."""
     if request.sources.has_secret or request.sources.in_drill:
-        return [Fact("The injected fault is hidden until it ends. `ctrl+r` reverts everything.", "game")]
+        return [Fact(t"The injected fault is hidden until it ends. `ctrl+r` reverts everything.", "game")]
     view = request.view
     if not view.active:
         source = format_live_source("injections")
         if _list_open(view):
-            return [Fact("This console has no active faults.", source), *describe_repair(request)]
+            return [Fact(t"This console has no active faults.", source), *describe_repair(request)]
         if view.foreign_faults or view.foreign_faults_doubt:
-            return [Fact("This console has no active faults. See the Faults pane for other users' faults.", source)]
+            return [Fact(t"This console has no active faults. See the Faults pane for other users' faults.", source)]
         return [Fact(NOTHING_INJECTED, source)]
     injection_lines = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
     return [
         Fact(
-            f"This console injected a fault; `ctrl+r` reverts it immediately:\n\n{format_list(injection_lines)}",
+            t"This console injected a fault; `ctrl+r` reverts it immediately:\n\n{format_list(injection_lines)}",
             format_live_source("injections"),
             propose_reverts(view),
         )
@@ -414,8 +417,8 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
     refusals = [entry.refusal for entry in view.timeline if entry.refusal]
     refusal_text = f" The last refusal: {refusals[-1]}." if refusals else ""
     text = (
-        f"Nothing blocks injections now: the console is armed.{refusal_text} Press `f` on the dashboard; `esc` returns "
-        "there from any other screen."
+        t"Nothing blocks injections now: the console is armed.{refusal_text} Press `f` on the dashboard; `esc` returns "
+        t"there from any other screen."
     )
     return [Fact(text, format_live_source("console"))]
 
@@ -424,9 +427,8 @@ def _describe_key(name: str) -> Fact:
     """Return where a key works and what it does there."""
     bindings = key_names.describe_key(name)
     if not bindings:
-        return Fact(f"`{name}` does nothing.", key_names.KEYS_PAGE)
-    rows = [f"- {binding}" for binding in bindings]
-    return Fact("\n".join([f"`{name}` works only here:", "", *rows]), key_names.KEYS_PAGE)
+        return Fact(t"`{name}` does nothing.", key_names.KEYS_PAGE)
+    return Fact(join_blocks(t"`{name}` works only here:", build_list(bindings)), key_names.KEYS_PAGE)
 
 
 def _find_block(view: View, *, is_secret: bool) -> Fact | None:
@@ -437,29 +439,29 @@ def _find_block(view: View, *, is_secret: bool) -> Fact | None:
     """
     source = format_live_source("console")
     if view.playback is not None:
-        return Fact("This is a recording, so faults cannot be injected.", source)
+        return Fact(t"This is a recording, so faults cannot be injected.", source)
     if view.read_only:
         reason = f" {view.read_only_reason}" if view.read_only_reason else ""
-        text = f"The console is read-only, so `f` and all other keys that change the cluster are disabled.{reason}"
+        text = t"The console is read-only, so `f` and all other keys that change the cluster are disabled.{reason}"
         return Fact(text, source)
     if view.disarmed:
         text = (
-            f"The console is disarmed, so injection is blocked: {view.disarmed}. The kill switch `ctrl+r` disarms it "
-            "after reverting all faults. Press `A` and give a reason to re-enable `f`."
+            t"The console is disarmed, so injection is blocked: {view.disarmed}. The kill switch `ctrl+r` disarms it "
+            t"after reverting all faults. Press `A` and give a reason to re-enable `f`."
         )
         return Fact(text, source, (SuggestedAction("arm", "allows faults again, with a reason"),))
     if view.journal:
-        return Fact(f"Injection is blocked because the journal is not writable: {view.journal}.", source)
+        return Fact(t"Injection is blocked because the journal is not writable: {view.journal}.", source)
     if _is_at_target_limit(view):
         active_faults = ", ".join(f"{injection.kind} on {injection.component}" for injection in view.active)
         shown_faults = "A hidden fault" if is_secret else active_faults
         text = (
-            f"Still active: {shown_faults}. The limit is {pluralize(view.limit, 'target')}: revert it, or raise "
-            "`limit` under `[safety]` in the config file."
+            t"Still active: {shown_faults}. The limit is {pluralize(view.limit, 'target')}: revert it, or raise "
+            t"`limit` under `[safety]` in the config file."
         )
         return Fact(text, source, () if is_secret else propose_reverts(view))
     if view.level is Level.BLIND:
-        return Fact("Injection is blocked while the console cannot observe the cluster.", source)
+        return Fact(t"Injection is blocked while the console cannot observe the cluster.", source)
     return None
 
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import textwrap
+from string.templatelib import Template
 
 from console.model.fault_types import FAULTS
+from console.util.markdown import join_lines
 
 from .fact import AdviceRequest, Fact
 from .fault_facts import choose_target, propose_injection
@@ -32,11 +34,11 @@ def search_manual(request: AdviceRequest, *, for_model: bool = False) -> list[Fa
 def _build_fact(found: FoundSection, lines: list[str], request: AdviceRequest) -> Fact:
     section = found.section
     fault = FAULTS.get(section.heading) if section.page == FAULTS_PAGE else None
-    items = [line if line.startswith(FENCE) else f"- {line}" for line in lines]
+    items = [Template(line if line.startswith(FENCE) else f"- {line}") for line in lines]
     if fault is not None:
-        items.append(f"- Preview it: `chaos-console inject {fault.kind} {choose_target(fault, request)} --dry-run`")
-    text = "\n".join([f"{_HEADING_MARK}{section.source}", *items])
-    return Fact(text, section.source, propose_injection(fault, request) if fault is not None else ())
+        items.append(t"- Preview it: `chaos-console inject {fault.kind} {choose_target(fault, request)} --dry-run`")
+    body = join_lines(Template(_HEADING_MARK + section.source), *items)
+    return Fact(body, section.source, propose_injection(fault, request) if fault is not None else ())
 
 
 def wrap_sections(answer: str, columns: int) -> str:

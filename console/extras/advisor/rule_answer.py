@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from string.templatelib import Template
 
 from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
+from console.util.markdown import join_blocks, render
 from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
 
@@ -83,12 +85,12 @@ def _is_reworded(choice: Choice, request: AdviceRequest) -> bool:
 async def _gather_for_choice(choice: Choice, request: AdviceRequest, *, for_model: bool) -> list[Fact]:
     if choice.topic.needs_cluster and request.cluster_view is None:
         reason = f" ({request.sources.no_cluster})" if request.sources.no_cluster and choice.is_certain else ""
-        return [Fact(f"{NO_CLUSTER}{reason}.", "live state")]
+        return [Fact(t"{NO_CLUSTER}{reason}.", "live state")]
     facts = await gather_topic(choice.topic, narrow_request(request, choice.detail))
     if facts and choice.topic.reads_cluster:
         facts = [*describe_unknown_components(request), *facts]
     if facts and not for_model and _is_reworded(choice, request):
-        facts[0] = replace(facts[0], text=f'{UNDERSTOOD_NOTICE} "{choice.understood_as}":\n\n{facts[0].text}')
+        facts[0] = replace(facts[0], body=t'{UNDERSTOOD_NOTICE} "{choice.understood_as}":\n\n{facts[0].body}')
     return facts
 
 
@@ -106,11 +108,11 @@ def build_answer(
     facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]],
     request: AdviceRequest,
 ) -> Advice:
-    texts = []
+    passages = []
     all_facts = []
     omitted_sections = []
     for section, facts in facts_by_section:
-        texts.append(_format_section(section, facts))
+        passages.append(_format_section(section, facts))
         all_facts += facts
         if section is not None and not facts:
             omitted_sections.append(section.name)
@@ -127,13 +129,13 @@ def build_answer(
         mode=mode.name,
         author=RULES_AUTHOR,
         status=DiagnosisStatus.DONE,
-        text=clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
+        text=clean_block(render(join_blocks(*passages)) or NO_ANSWER, MAX_TEXT_LENGTH),
         sources=tuple(dict.fromkeys(clean_line(fact.source, 200) for fact in all_facts)),
         proposals=remove_duplicates(proposals),
         note=f"rule-based answer{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 
 
-def _format_section(section: AnswerSection | None, section_facts: Sequence[Fact]) -> str:
-    passage = "\n\n".join(f.text for f in section_facts)
-    return f"## {section.name}\n\n{passage}" if section is not None and passage else passage
+def _format_section(section: AnswerSection | None, facts: Sequence[Fact]) -> Template:
+    heading = t"## {section.name}" if section is not None and facts else t""
+    return join_blocks(heading, *(fact.body for fact in facts))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from string.templatelib import Template
 
 from console.experiments import library
 from console.experiments.parser import read_document
@@ -16,7 +17,7 @@ from console.model.view import View
 from console.settings import NO_APPLICATION
 from console.util.data_folder import refuse_link
 from console.util.formatting import format_utc
-from console.util.safe_output import escape_markdown_cell
+from console.util.markdown import build_table, join_blocks, render_page
 from console.util.secrets import redact_known_secrets
 
 from .fact import AdviceRequest, Fact, format_live_source
@@ -50,33 +51,26 @@ def _build_document(view: View) -> str:
     results = (check_experiment(read_document(path)) for path in library.list_files())
     experiments = [(e.name, e.hypothesis) for e in results if isinstance(e, Experiment)]
 
-    parts = (
-        f"# {escape_markdown_cell(view.project, MAX_CELL_LENGTH)}",
-        f"A {view.mode.value} cluster, as observed at {format_utc(view.wall)}.",
+    return render_page(
+        t"# {view.project:.{MAX_CELL_LENGTH}}",
+        t"A {view.mode.value} cluster, as observed at {format_utc(view.wall)}.",
         _format_section("PD members", ("member", "role"), members),
         _format_section("Stores", ("store", "id", "address", "version", "capacity", "replicas", "leaders"), stores),
         _format_section("Services", ("container", "role", "image", "host", "addresses"), services),
         _format_section(build_faults_title(view), ("kind", "fault"), faults),
         _format_section("Experiments", ("name", "hypothesis"), experiments),
     )
-    return "\n\n".join(parts) + "\n"
 
 
-def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[object]]) -> Template:
     """Format a heading and a Markdown table, sorted by its first column."""
     sorted_rows = sorted(rows, key=lambda row: natural_sort_key(str(row[0])))
-    if not sorted_rows:
-        return f"## {title}\n\nNone found."
-
-    table = [head, ["---"] * len(head)]
-    for row in sorted_rows:
-        table.append([_format_cell(cell) for cell in row])
-    lines = [f"| {' | '.join(cells)} |" for cells in table]
-    return "\n".join([f"## {title}", "", *lines])
+    table = build_table(head, (map(_format_cell, row) for row in sorted_rows))
+    return join_blocks(t"## {title}", table if sorted_rows else t"None found.")
 
 
-def _format_cell(value: object) -> str:
-    return "-" if value in (None, "") else escape_markdown_cell(str(value), MAX_CELL_LENGTH)
+def _format_cell(value: object) -> Template:
+    return t"-" if value in (None, "") else t"{value!s:.{MAX_CELL_LENGTH}}"
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:
@@ -84,7 +78,7 @@ def describe_system(request: AdviceRequest) -> list[Fact]:
     experiment_names = ", ".join(path.stem for path in library.list_files())
     return [
         Fact(describe_parts(request.view), format_live_source("PD and the platform")),
-        Fact(f"Experiments: {experiment_names}", "the experiment library"),
+        Fact(t"Experiments: {experiment_names}", "the experiment library"),
     ]
 
 
@@ -95,12 +89,12 @@ async def write_document(request: AdviceRequest) -> list[Fact]:
         return describe_system(request)
     try:
         path = await asyncio.to_thread(save_document, request.view, folder)
-        message = f"Wrote topology, services, faults and experiments to `{path}`."
+        message = t"Wrote topology, services, faults and experiments to `{path}`."
     except OSError as error:
-        message = f"Failed to write the document to `{folder}`: {error.strerror}."
+        message = t"Failed to write the document to `{folder}`: {error.strerror}."
     return [Fact(message, format_live_source("PD and the platform")), *describe_system(request)]
 
 
 def describe_invitation(request: AdviceRequest) -> list[Fact]:
     """Return the URL at which an administrator can add the bot to a Discord server."""
-    return [Fact(request.sources.invitation or NO_APPLICATION, "settings: [discord]")]
+    return [Fact(t"{request.sources.invitation or NO_APPLICATION}", "settings: [discord]")]

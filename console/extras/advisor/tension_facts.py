@@ -26,6 +26,7 @@ from console.storage.audit_log.audit_rows import list_counts
 from console.storage.fault_times import StepTimes, count_used_kinds, list_step_times
 from console.util.formatting import pluralize
 from console.util.input import caps, text_file, toml_text
+from console.util.markdown import join_lines
 
 from .fact import AdviceRequest, Fact
 
@@ -60,13 +61,13 @@ async def describe_trade_off(request: AdviceRequest) -> list[Fact]:
     """Describe the named trade-off with current measurements, or list all trade-offs if none is named."""
     trade_off = _find_trade_off(request.question.text)
     if trade_off is None:
-        lines = [f"- `{name}`: {each.title}. {each.conflict}" for name, each in load_trade_offs().items()]
-        return [Fact("\n".join(lines), "console/extras/advisor/tensions.toml")]
-    lines = [f"{trade_off.title}. {trade_off.conflict}", "", f"Decided: {trade_off.decided}", ""]
+        lines = [t"- `{name}`: {each.title}. {each.conflict}" for name, each in load_trade_offs().items()]
+        return [Fact(join_lines(*lines), "console/extras/advisor/tensions.toml")]
+    lines = [t"{trade_off.title}. {trade_off.conflict}", t"", t"Decided: {trade_off.decided}", t""]
     for claim in trade_off.claims:
         measurements = {name: await _format_measurement(name, request) for name in _PLACEHOLDER.findall(claim)}
-        lines.append(f"- {claim.format(**measurements)}")
-    return [Fact("\n".join(lines), "local records")]
+        lines.append(t"- {claim.format(**measurements)}")
+    return [Fact(join_lines(*lines), "local records")]
 
 
 def _find_trade_off(text: str) -> TradeOff | None:

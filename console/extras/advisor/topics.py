@@ -50,7 +50,7 @@ async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
 def search_modules(request: AdviceRequest) -> list[Fact]:
     """Return the modules that match the question, each with the first line of its docstring."""
     modules = code_index.find_modules(request.question.words)
-    return [Fact(f"`{m.where}`: {m.text.splitlines()[0]}", m.where) for m in modules]
+    return [Fact(t"`{m.where}`: {m.text.splitlines()[0]}", m.where) for m in modules]
 
 
 def _weigh_explanations(request: AdviceRequest) -> list[Fact]:

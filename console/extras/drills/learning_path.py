@@ -13,8 +13,8 @@ from console.extras.synthesis import checksums
 from console.storage import Database
 from console.storage.drill_attempts import PASSING_POINTS, REPEAT_AFTER_S, Attempt, list_repeats
 from console.util.data_folder import claim_path, make_private_folder
-from console.util.formatting import format_table_head, format_utc, format_utc_date
-from console.util.safe_output import escape_markdown
+from console.util.formatting import format_utc, format_utc_date
+from console.util.markdown import build_table, render_page
 
 from .drill import LEVEL_NAMES, Drill
 
@@ -31,22 +31,14 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
         drill_attempts = [attempt for attempt in attempts if attempt.drill == drill.name]
         best = max(drill_attempts, key=lambda attempt: attempt.points)
         day = format_utc_date(best.at_wall)
-        duration = f"{best.seconds:.0f}s"
-        rows.append(f"| {drill.title} | {best.points} | {duration} | {best.hints} | {best.seed} | {day} |")
-    return "\n".join(
-        [
-            f"# {escape_markdown(user, 80)} has finished the level *{LEVEL_NAMES[level]}*",
-            "",
-            f"Passed every drill in this level (at least {PASSING_POINTS} of 100 points) on Chaos Console simulated "
-            "clusters.",
-            "",
-            *format_table_head("drill", "points", "time", "hints", "seed", "day"),
-            *rows,
-            "",
-            f"Issued {format_utc(now)}. The checksum is in `SHA256SUMS` in this directory; the seal is in the issuing "
-            "host's audit log.",
-            "",
-        ]
+        rows.append((drill.title, best.points, t"{best.seconds:.0f}s", best.hints, best.seed, day))
+    return render_page(
+        t"# {user:.80} has finished the level *{LEVEL_NAMES[level]}*",
+        t"Passed every drill in this level (at least {PASSING_POINTS} of 100 points) on Chaos Console simulated "
+        t"clusters.",
+        build_table(("drill", "points", "time", "hints", "seed", "day"), rows),
+        t"Issued {format_utc(now)}. The checksum is in `SHA256SUMS` in this directory; the seal is in the issuing "
+        t"host's audit log.",
     )
 
 

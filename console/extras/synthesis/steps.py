@@ -13,6 +13,7 @@ import re
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from string.templatelib import Template
 
 import msgspec
 from msgspec import Struct, to_builtins
@@ -21,9 +22,10 @@ from console.storage import Database
 from console.storage.audit_log.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 from console.util.data_folder import make_private_folder, refuse_link
-from console.util.formatting import format_table_head, format_utc_date
+from console.util.formatting import format_utc_date
 from console.util.input import caps, text_file, yaml_text
-from console.util.safe_output import clean_line, escape_markdown_cell
+from console.util.markdown import build_list, build_table, join_lines, render_page
+from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
 from . import checksums, decision_graph, run_claims, text_claims
@@ -205,52 +207,41 @@ def write_summary(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], checksum_lines: Sequence[str]
 ) -> Path:
     """Write the Markdown summary. Raises OSError on failure."""
-    participants = escape_markdown_cell(", ".join(record.participants)) or "not named"
-    lines = [
-        f"# {escape_markdown_cell(record.topic)}",
-        "",
-        f"Session `{record.session}`, {record.written_utc}. Participants: {participants}.",
-        "",
+    participants = ", ".join(record.participants) or "not named"
+    blocks = [
+        t"# {record.topic}",
+        t"Session `{record.session}`, {record.written_utc}. Participants: {participants}.",
+        t"## Decision ({record.status})",
+        build_list(record.decision),
     ]
-
-    lines += [f"## Decision ({record.status})", ""]
-    lines += [f"- {escape_markdown_cell(decision)}" for decision in record.decision]
-    lines.append("")
     if record.grounds:
-        lines += [f"Rationale: {escape_markdown_cell('; '.join(record.grounds))}.", ""]
+        blocks.append(t"Rationale: {'; '.join(record.grounds)}.")
 
-    lines += ["## Contradictions", ""]
-    for contradiction in contradictions:
-        lines += _format_contradiction(contradiction)
-    if not contradictions:
-        lines += ["None found.", ""]
-
+    blocks.append(t"## Contradictions")
+    blocks += [_format_contradiction(contradiction) for contradiction in contradictions] or [t"None found."]
     if record.open_questions:
-        lines += ["## Open questions", ""]
-        lines += [f"- [ ] {escape_markdown_cell(question)}" for question in record.open_questions]
-        lines.append("")
+        blocks += [t"## Open questions", build_list(t"[ ] {question}" for question in record.open_questions)]
 
-    lines += ["## Files and their SHA-256", "", *format_table_head("file", "sum")]
-    lines += [f"| `{escape_markdown_cell(row[NAME_OFFSET:])}` | `{row[:DIGEST_LENGTH]}` |" for row in checksum_lines]
-    lines += ["", "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`."]
-    return files.write_file(files.summary, "\n".join(lines) + "\n")
-
-
-def _format_contradiction(contradiction: Contradiction) -> list[str]:
-    sides = [
-        f"  - {escape_markdown_cell(s.source)}: {escape_markdown_cell(s.says)} ({escape_markdown_cell(s.evidence)})"
-        for s in (contradiction.first, contradiction.second)
+    sums = [(t"`{line[NAME_OFFSET:]}`", t"`{line[:DIGEST_LENGTH]}`") for line in checksum_lines]
+    blocks += [
+        t"## Files and their SHA-256",
+        build_table(("file", "sum"), sums),
+        t"Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`.",
     ]
+    return files.write_file(files.summary, render_page(*blocks))
+
+
+def _format_contradiction(contradiction: Contradiction) -> Template:
     lines = [
-        f"- **{escape_markdown_cell(contradiction.about)}** ({contradiction.found_by})",
-        *sides,
-        f"  - deciding test: {escape_markdown_cell(contradiction.test)}",
+        t"- **{contradiction.about}** ({contradiction.found_by})",
+        *(t"  - {side.source}: {side.says} ({side.evidence})" for side in (contradiction.first, contradiction.second)),
+        t"  - deciding test: {contradiction.test}",
     ]
     if contradiction.result:
-        lines.append(f"  - result: {escape_markdown_cell(contradiction.result)}")
+        lines.append(t"  - result: {contradiction.result}")
     if contradiction.proposal:
-        lines.append(f"  - proposed: {escape_markdown_cell(contradiction.proposal)}")
-    return [*lines, ""]
+        lines.append(t"  - proposed: {contradiction.proposal}")
+    return join_lines(*lines)
 
 
 async def seal_files(

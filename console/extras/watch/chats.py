@@ -14,7 +14,7 @@ from pathlib import Path
 
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_trade_offs
-from console.model.incidents.diagnosis import Advice
+from console.model.incidents.diagnosis import RULES_AUTHOR, Advice
 from console.model.view import View
 from console.session.crash_recovery.offline_check import check_labs
 from console.session.crash_recovery.offline_revert import list_injections, revert_labs
@@ -25,6 +25,7 @@ from console.storage.audit_log.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_time
 from console.util.input.secret_reference import resolve_secret
+from console.util.markdown import unescape
 from console.util.own_process import describe_operator
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
@@ -65,7 +66,8 @@ class ChatAdvisor:
         last = Advice(question, mode)
         async for advice in self._session.advisor(remote=True).ask(question, mode):
             last = advice
-        lines = [last.text or last.error]
+        text = unescape(last.text) if last.author == RULES_AUTHOR else last.text  # Chats show it in a code block.
+        lines = [text or last.error]
         if last.proposals:
             lines.append("In the console: " + "; ".join(f":{p.line}" for p in last.proposals))
         if last.sources:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from string.templatelib import Template
+
 from console.model.component import natural_sort_key
 from console.model.view import View
+from console.util.markdown import build_list, join_blocks
 
 
-def describe_parts(view: View) -> str:
+def describe_parts(view: View) -> Template:
     """Return a bulleted list of the PD members, stores, region count and available faults."""
     cluster = view.cluster
     followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
@@ -19,7 +22,7 @@ def describe_parts(view: View) -> str:
     lines.append(f"Regions: {region_count}")
     kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
     lines.append(f"{build_faults_title(view)}: {kinds or 'none found'}")
-    return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
+    return join_blocks(t"{view.project} ({view.mode.value})", build_list(lines))
 
 
 def build_faults_title(view: View) -> str:

@@ -14,6 +14,7 @@ from console.model.session.listed_rows import Comparison, ReportEntry
 from console.model.session.session_api import UnavailableError
 from console.model.session.tasks import Task
 from console.storage import Database, StorageError, runs
+from console.util.markdown import build_list, render_page
 from console.util.safe_output import clean_line
 
 if TYPE_CHECKING:
@@ -96,10 +97,14 @@ class Reports:
         if begun_run is None:
             return (f"no run {clean_line(name, 80)}",)
         injections = await started_runs.list_injections(db, begun_run)
-        injection_lines = [f"- {i.kind} on {i.component}: {i.state.label}" for i in injections] or ["- nothing"]
-        record = [f"Recording: `{begun_run.place.record}`"] if begun_run.place.record else []
-        head = [f"# {begun_run.experiment}", "", f"**{begun_run.status}**: {begun_run.why}.", "", "Injected:", ""]
-        return _clean_lines("\n".join([*head, *injection_lines, "", *record]))
+        page = render_page(
+            t"# {begun_run.experiment}",
+            t"**{begun_run.status}**: {begun_run.why}.",
+            t"Injected:",
+            build_list([t"{i.kind} on {i.component}: {i.state.label}" for i in injections] or [t"nothing"]),
+            t"Recording: `{begun_run.place.record}`" if begun_run.place.record else t"",
+        )
+        return _clean_lines(page)
 
     async def compare(self, first: str, second: str, *, keeps_order: bool = False) -> Comparison:
         """Compare two sets of runs, earlier set first unless `keeps_order` is true. Raises UnavailableError.

@@ -7,7 +7,10 @@ metrics, and a "flight" is one simulated run.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from string.templatelib import Template
 from typing import Any
+
+from console.util.markdown import build_list, build_table, render_page
 
 from .figures import (
     BaselineFigures,
@@ -83,45 +86,35 @@ def _check_limits(
 
 def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
     """Render the report: summary, results against aims, detection times, calibration, confusions and mistakes."""
-    lines = ["# Evaluation", "", *_format_header(result, took_s), ""]
+    blocks = [t"# Evaluation", *_format_header(result, took_s)]
     for mode, metrics in result["modes"].items():
-        lines += [
-            f"## {mode}",
-            "",
-            *_format_headline(metrics),
-            "",
-            *_format_times(metrics),
-            "",
-            *_format_calibration(metrics),
-            "",
-        ]
+        blocks += [t"## {mode}", _format_headline(metrics), _format_times(metrics), *_format_calibration(metrics)]
     for mode, metrics in result["busy"].items():
-        lines += [f"## {mode}, on a busy host", "", *_format_headline(metrics), "", *_format_calibration(metrics), ""]
+        blocks += [t"## {mode}, on a busy host", _format_headline(metrics), *_format_calibration(metrics)]
     if "sequences" in result:
-        lines += ["## Sequences, host-aware", "", *_format_sequences(result["sequences"]), ""]
+        blocks += [t"## Sequences, host-aware", *_format_sequences(result["sequences"])]
     if "sql_outages" in result:
-        lines += ["## SQL outages and controls", "", *_format_sql_outages(result["sql_outages"]), ""]
+        blocks += [t"## SQL outages and controls", _format_sql_outages(result["sql_outages"])]
     if result["baselines"]:
-        lines += ["## Simple baselines on the same runs", "", *_format_baselines(result["baselines"]), ""]
+        blocks += [t"## Simple baselines on the same runs", _format_baselines(result["baselines"])]
     for mode, metrics in result["modes"].items():
-        lines += [f"## Diagnoses by scenario: {mode}", "", *_format_confusion(metrics["confusion"]), ""]
-    lines += ["## Mistakes", "", *_list_mistakes(result["flights"]), ""]
-    return "\n".join(lines)
+        blocks += [t"## Diagnoses by scenario: {mode}", _format_confusion(metrics["confusion"])]
+    return render_page(*blocks, t"## Mistakes", _list_mistakes(result["flights"]))
 
 
-def _format_header(result: EvalResult, took_s: float | None) -> list[str]:
+def _format_header(result: EvalResult, took_s: float | None) -> list[Template]:
     first_mode: Mapping[str, Any] = next(iter(result["modes"].values()), {})
     seeds = ", ".join(str(s) for s in result["seeds"])
     summary = f"{first_mode.get('flights', 0)} runs ({first_mode.get('controls', 0)} controls), seeds {seeds}, "
     summary += f"{result['simulated_s'] / 3600:.1f} simulated hours"
     if took_s is not None:
         summary += f" in {took_s:.0f}s"
-    caveat = "These are catalog faults on a simulated cluster; the results are not comparable with real incidents."
-    return [f"{summary}.", "", caveat]
+    caveat = t"These are catalog faults on a simulated cluster; the results are not comparable with real incidents."
+    return [t"{summary}.", caveat]
 
 
-def _format_headline(metrics: ModeFigures) -> list[str]:
-    rows = [("number", "reached", "aim"), ("---", "---", "---")]
+def _format_headline(metrics: ModeFigures) -> Template:
+    rows = []
     for family, aim in DETECTION_AIM_S_BY_FAMILY.items():
         times = metrics["time_to_detect_s"].get(family)
         if times:
@@ -147,7 +140,7 @@ def _format_headline(metrics: ModeFigures) -> list[str]:
         ),
         ("onset error: median / p95", _format_median_and_p95(metrics["onset_error_s"]), ""),
     ]
-    return _format_table(rows)
+    return build_table(("number", "reached", "aim"), rows)
 
 
 def format_excluded(count_by_reason: Mapping[str, int]) -> str:
@@ -156,65 +149,63 @@ def format_excluded(count_by_reason: Mapping[str, int]) -> str:
     return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
 
 
-def _format_sequences(metrics: SequenceFigures) -> list[str]:
+def _format_sequences(metrics: SequenceFigures) -> list[Template]:
     explicit_faults = f"{metrics['stated_right']:.1%} of {metrics['stated']}"
     gray_faults = f"{metrics['felt_named']:.1%} of {metrics['felt']}"
     excluded_faults = f"{format_excluded(metrics['left_out'])}, {metrics['left_out_named']} of them diagnosed"
     rows = [
-        (f"{metrics['sequences']} sequences", "reached", "aim"),
-        ("---", "---", "---"),
         ("explicit faults: one incident, correct cause and onset", explicit_faults, "100%"),
         ("gray faults with client impact, diagnosed", gray_faults, f">= {TOP1_AIM:.0%}"),
         ("injected faults excluded", excluded_faults, ""),
         ("incidents without a cause", str(metrics["without_cause"]), "0"),
         ("confident diagnoses revised", str(metrics["renamed"]), "0"),
     ]
-    return [*_format_table(rows), "", *(f"- {line}" for line in metrics["mistakes"])]
+    return [build_table((f"{metrics['sequences']} sequences", "reached", "aim"), rows), build_list(metrics["mistakes"])]
 
 
-def _format_sql_outages(scores: Sequence[SqlOutageScore]) -> list[str]:
-    rows = [("Case", "Seed", "Diagnosis", "Time to detect", "Correct"), ("---",) * 5]
+def _format_sql_outages(scores: Sequence[SqlOutageScore]) -> Template:
+    rows = []
     for score in scores:
         detected = "-" if score["detected_s"] is None else _format_seconds(score["detected_s"])
         rows.append(
-            (score["name"], str(score["seed"]), score["diagnosis"], detected, "yes" if score["is_correct"] else "no")
+            (score["name"], score["seed"], score["diagnosis"], detected, "yes" if score["is_correct"] else "no")
         )
-    return _format_table(rows)
+    return build_table(("Case", "Seed", "Diagnosis", "Time to detect", "Correct"), rows)
 
 
-def _format_times(metrics: ModeFigures) -> list[str]:
-    rows = [("time to detect", "n", "median", "p95", "missed"), ("---",) * 5]
+def _format_times(metrics: ModeFigures) -> Template:
+    rows = []
     for family, times in metrics["time_to_detect_s"].items():
         rows.append((f"fused, {family}", *_format_time_cells(times), str(times["missed"])))
     for source, source_times in metrics["per_vantage_s"].items():
         rows.append((f"{source} alone", *_format_time_cells(source_times), ""))
-    return _format_table(rows)
+    return build_table(("time to detect", "n", "median", "p95", "missed"), rows)
 
 
-def _format_calibration(metrics: ModeFigures) -> list[str]:
-    rows = [("confidence", "n", "mean confidence", "correct"), ("---",) * 4]
+def _format_calibration(metrics: ModeFigures) -> list[Template]:
+    rows = []
     for bucket in metrics["reliability"]:
         confidence_range = f"{bucket['from']:.1f} to {bucket['to']:.1f}"
         mean_confidence = _format_share(bucket["said"])
         accuracy = _format_share(bucket["right"])
         rows.append((confidence_range, str(bucket["n"]), mean_confidence, accuracy))
-    return [*_format_table(rows), *_format_correction(metrics["calibration"])]
+    table = build_table(("confidence", "n", "mean confidence", "correct"), rows)
+    return [table, _format_correction(metrics["calibration"])]
 
 
-def _format_correction(calibration: Calibration | None) -> list[str]:
+def _format_correction(calibration: Calibration | None) -> Template:
     if calibration is None:
-        return []
-    line = f"slope {calibration['slope']}, intercept {calibration['intercept']}"
-    return [
-        "",
-        f"Best correction (slope 1 and intercept 0 mean none): {line}; Brier score with it "
-        f"{calibration['brier']}, cross-validated.",
-    ]
+        return t""
+    line = t"slope {calibration['slope']}, intercept {calibration['intercept']}"
+    return (
+        t"Best correction (slope 1 and intercept 0 mean none): {line}; Brier score with it "
+        t"{calibration['brier']}, cross-validated."
+    )
 
 
-def _format_baselines(by_name: Mapping[str, BaselineFigures]) -> list[str]:
-    rows = [("baseline", "both top-1", "fault", "component", "recall", "precision", "median to detect"), ("---",) * 7]
-    rows += [
+def _format_baselines(by_name: Mapping[str, BaselineFigures]) -> Template:
+    titles = ("baseline", "both top-1", "fault", "component", "recall", "precision", "median to detect")
+    rows = [
         (
             name,
             _format_share(metrics["both_top1"]),
@@ -226,17 +217,17 @@ def _format_baselines(by_name: Mapping[str, BaselineFigures]) -> list[str]:
         )
         for name, metrics in by_name.items()
     ]
-    return _format_table(rows)
+    return build_table(titles, rows)
 
 
-def _format_confusion(by_scenario: Mapping[str, Mapping[str, int]]) -> list[str]:
-    rows = [("scenario", "diagnoses"), ("---", "---")]
+def _format_confusion(by_scenario: Mapping[str, Mapping[str, int]]) -> Template:
+    rows = []
     for scenario, counts in by_scenario.items():
         rows.append((scenario, ", ".join(f"{diagnosis} {count}" for diagnosis, count in counts.items())))
-    return _format_table(rows)
+    return build_table(("scenario", "diagnoses"), rows)
 
 
-def _list_mistakes(scores: list[Mapping[str, Any]]) -> list[str]:
+def _list_mistakes(scores: list[Mapping[str, Any]]) -> Template:
     """List the wrong diagnoses and false alarms. Each score holds the fields of a `FlightScore`, and its mode."""
     lines = []
     for score in scores:
@@ -252,9 +243,9 @@ def _list_mistakes(scores: list[Mapping[str, Any]]) -> list[str]:
             diagnosis = "nothing"
             if diagnosed_fault:
                 diagnosis = f"{diagnosed_fault} {score['said_component']} ({score['confidence']:.2f})"
-            lines.append(f"- {title}: {expected}, diagnosed {diagnosis}")
-        lines += [f"- {title}: false alarm {alarm}" for alarm in false_alarms]
-    return lines or ["None."]
+            lines.append(t"{title}: {expected}, diagnosed {diagnosis}")
+        lines += [t"{title}: false alarm {alarm}" for alarm in false_alarms]
+    return build_list(lines) if lines else t"None."
 
 
 def _format_time_cells(times: TimeFigures) -> tuple[str, str, str]:
@@ -263,10 +254,6 @@ def _format_time_cells(times: TimeFigures) -> tuple[str, str, str]:
 
 def _format_median_and_p95(times: TimeFigures) -> str:
     return f"{_format_seconds(times['median'])} / {_format_seconds(times['p95'])}"
-
-
-def _format_table(rows: Sequence[tuple[str, ...]]) -> list[str]:
-    return [f"| {' | '.join(row)} |" for row in rows]
 
 
 def _format_share(value: float | None) -> str:

@@ -13,8 +13,7 @@ from rich.terminal_theme import TerminalTheme
 from console.model.results.checklist import Checklist
 from console.ui.themes import CARD_BACKGROUND, CARD_STYLES
 from console.util.data_folder import claim_path, make_private_folder, refuse_link
-from console.util.formatting import format_table_head
-from console.util.safe_output import escape_markdown, escape_markdown_cell
+from console.util.markdown import build_list, build_table, render_page
 
 from .result_lines import draw_result, draw_throughput, stack
 from .result_text import convert_lines
@@ -27,13 +26,17 @@ MAX_TEXT_LENGTH = 300
 def format_markdown(result: Checklist, picture: str) -> str:
     """Return Markdown that embeds the image file named `picture`."""
     titles = list(dict.fromkeys(title for row in result.rows for title, _ in row.columns))
-    table = format_table_head(result.row_title, result.figure_title, *titles, "clients") if result.rows else []
+    rows = []
     for row in result.ranked_rows:
         cells = (row.name, row.figure, *(dict(row.columns).get(title, "") for title in titles), row.clients)
-        table.append(f"| {' | '.join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in cells)} |")
+        rows.append([t"{cell:.{MAX_TEXT_LENGTH}}" for cell in cells])
     verdict = [("Verdict", result.summary.verdict)] if result.summary and result.summary.status else []
-    facts = [f"- **{label}:** {escape_markdown(text, MAX_TEXT_LENGTH)}" for label, text in (*verdict, *result.facts)]
-    return "\n".join([f"## {result.heading}", "", *table, "", *facts, "", f"![Client throughput]({picture})", ""])
+    return render_page(
+        t"## {result.heading}",
+        build_table((result.row_title, result.figure_title, *titles, "clients"), rows) if rows else t"",
+        build_list(t"**{label}:** {text:.{MAX_TEXT_LENGTH}}" for label, text in (*verdict, *result.facts)),
+        t"![Client throughput]({picture})",
+    )
 
 
 def draw_svg(result: Checklist) -> str:

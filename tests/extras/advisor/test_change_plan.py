@@ -6,6 +6,7 @@ import pytest
 
 from console.experiments import library
 from console.extras.advisor.checks.diff_file import PLAN_RULES, format_plan
+from console.util.markdown import render
 
 
 @pytest.mark.parametrize(
@@ -21,7 +22,7 @@ from console.extras.advisor.checks.diff_file import PLAN_RULES, format_plan
 )
 def test_the_changed_lines_choose_the_experiments(file, lines, experiments):
     plan = format_plan(f"--- a/{file}\n+++ b/{file}\n@@ -1 +1 @@\n{lines}\n")
-    assert re.findall(r"experiment run ([\w-]+)", plan) == experiments
+    assert re.findall(r"experiment run ([\w-]+)", render(plan or t"")) == experiments
 
 
 def test_every_planned_experiment_is_in_the_library():

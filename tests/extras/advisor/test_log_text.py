@@ -14,8 +14,8 @@ from collections.abc import Callable
 import pytest
 
 from console.extras.advisor.checks import log_text
-from console.extras.advisor.checks.log_text import summarize_log
 from console.extras.advisor.file_facts import read_attached_file
+from console.util.markdown import render
 
 
 def build_line(level: str, message: str, fields: str = "") -> str:
@@ -24,6 +24,10 @@ def build_line(level: str, message: str, fields: str = "") -> str:
 
 async def summarize_bytes(raw: bytes) -> str:
     return (await read_attached_file(io.BytesIO(raw), "log", "logs")).summary
+
+
+def summarize_log(text: str) -> str:
+    return render(log_text.summarize_log(text))
 
 
 def list_rows(summary: str) -> list[str]:

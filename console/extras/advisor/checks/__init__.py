@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from string.templatelib import Template
 
 from msgspec import Struct
 
-from console.util.safe_output import clean_line, escape_markdown
+from console.util.markdown import build_list, join_blocks
+from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
 CRITICAL = "critical"
@@ -27,34 +29,34 @@ class Weakness(Struct, frozen=True):
     what: str
     remedy: str = ""
 
-    def __str__(self) -> str:
+    def format_item(self) -> Template:
         remedy = f" {self.remedy}" if self.remedy else ""
         location = clean_line(self.where, 120)
         # After a name such as `services.secret-store`, a colon would cause the next word to be redacted.
         separator = ":" if redact_secrets(f"{location}: word").endswith("word") else ","
-        return f"- **{self.gravity}** {location}{separator} {escape_markdown(self.what, 300)}.{remedy}"
+        return t"**{self.gravity}** {location}{separator} {self.what:.300}.{remedy}"
 
 
-def format_weaknesses(weaknesses: Sequence[Weakness], checked_points: str) -> str:
+def format_weaknesses(weaknesses: Sequence[Weakness], checked_points: str) -> Template:
     """Format the issues as a Markdown list by severity, followed by the parts that could not be checked.
 
     "No issues found" is reported only if the whole file was checked.
     """
     if not weaknesses:
-        return f"No issues found. Checked: {checked_points}."
+        return t"No issues found. Checked: {checked_points}."
     unread = [w for w in weaknesses if w.gravity == UNREAD]
     ranked_weaknesses = sorted(
         (w for w in weaknesses if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity)
     )
-    head = [] if ranked_weaknesses else ["The check is incomplete:", ""]
-    return "\n".join([*head, *_format_rows(ranked_weaknesses, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
+    items = build_list([*_format_rows(ranked_weaknesses, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
+    return items if ranked_weaknesses else join_blocks(t"The check is incomplete:", items)
 
 
-def _format_rows(weaknesses: Sequence[Weakness], limit: int) -> list[str]:
+def _format_rows(weaknesses: Sequence[Weakness], limit: int) -> list[Template]:
     distinct = list(dict.fromkeys(weaknesses))
     left_out = Counter(w.gravity for w in distinct[limit:])
     left_out_text = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
-    lines = [str(finding) for finding in distinct[:limit]]
+    lines = [finding.format_item() for finding in distinct[:limit]]
     if left_out:
-        lines.append(f"- and {left_out.total():,} more ({left_out_text})")
+        lines.append(t"and {left_out.total():,} more ({left_out_text})")
     return lines

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from string.templatelib import Template
 
 from msgspec import Struct
 
+from console.util.markdown import build_list, join_blocks
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
@@ -207,24 +209,24 @@ def _count_tests(lines: list[ChangedLine]) -> int:
     return sum(1 for line in lines if re.match(r"\s*(async )?def test_", line.text))
 
 
-def format_plan(diff: str) -> str:
-    """Return the experiments to run as a Markdown checklist, or an empty string if none apply."""
+def format_plan(diff: str) -> Template | None:
+    """Return the experiments to run as a Markdown checklist, or None if none apply."""
     lines = list(_list_changed_texts(diff))
     steps = []
     for pattern, subject, experiment, question in PLAN_RULES:
         for location, text in lines:
             if re.search(pattern, text, re.IGNORECASE):
                 command = f"chaos-console experiment run {experiment}"
-                steps.append(f"- [ ] `{command}`: {question}? `{location}` changes {subject}.")
+                steps.append(t"[ ] `{command}`: {question}? `{location}` changes {subject}.")
                 break
 
-    head = "Run these on a lab before and after the change, and compare them with `chaos-console experiment compare`:"
-    return "\n".join([head, "", *steps]) if steps else ""
+    head = t"Run these on a lab before and after the change, and compare them with `chaos-console experiment compare`:"
+    return join_blocks(head, build_list(steps)) if steps else None
 
 
 def _list_changed_texts(diff: str) -> Iterator[tuple[str, str]]:
     """Yield the location and text of each changed line, skipping prose files and comments."""
     for changed_line in parse_changes(diff):
         if not _PROSE_PATH.search(changed_line.file) and not changed_line.text.lstrip().startswith(("#", "//")):
-            name = clean_line(changed_line.file, 120).replace("`", "")
+            name = clean_line(changed_line.file, 120)
             yield f"{name}:{changed_line.line}", f"{changed_line.list_key} {changed_line.text}"

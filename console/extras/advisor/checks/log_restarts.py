@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from string.templatelib import Template
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -83,7 +84,7 @@ class RestartTracker:
         self._programs_by_source.setdefault(source, {})
         return True
 
-    def list_rows(self) -> list[str]:
+    def list_rows(self) -> list[Template]:
         """Return a Markdown list item for each program that restarted, most unclean starts first."""
         restarted = []
         for source, programs in self._programs_by_source.items():
@@ -95,11 +96,11 @@ class RestartTracker:
         rows = [_format_restarts(*item) for item in restarted[:MAX_SHOWN_PROGRAMS]]
         hidden_count = len(restarted) - MAX_SHOWN_PROGRAMS
         if hidden_count > 0:
-            rows.append(f"- and {hidden_count:,} more that restarted")
+            rows.append(t"and {hidden_count:,} more that restarted")
         return rows
 
 
-def _format_restarts(source: str, program: str, counts: _StartCounts) -> str:
+def _format_restarts(source: str, program: str, counts: _StartCounts) -> Template:
     name = f"{program} ({clean_line(source, MAX_SOURCE_LENGTH)})" if source else program
     if counts.unclean_starts:
         shutdowns = (
@@ -108,7 +109,7 @@ def _format_restarts(source: str, program: str, counts: _StartCounts) -> str:
         )
     else:
         shutdowns = "each after a graceful shutdown"
-    return f"- {pluralize(counts.starts, 'start')} of {name}, {shutdowns}"
+    return t"{pluralize(counts.starts, 'start')} of {name}, {shutdowns}"
 
 
 def _has_earlier_output(source: str, lines: list[str], index: int) -> bool:

@@ -9,11 +9,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable
+from string.templatelib import Template
 
 from msgspec import Struct
 
 from console.util.formatting import pluralize
-from console.util.safe_output import clean_line
+from console.util.markdown import build_list, join_blocks
 
 from .log_line import (
     BACKTRACE,
@@ -112,7 +113,7 @@ class LogSummary:
             messages[template] = _DistinctMessage(self._line_count + index + 1, example)
         messages[template].count += count
 
-    def format(self, read_caveats: Iterable[str] = ()) -> str:
+    def format(self, read_caveats: Iterable[str] = ()) -> Template:
         """Format the counts by level, any caveats, and the messages in order of severity.
 
         Args:
@@ -125,9 +126,9 @@ class LogSummary:
         counts_text = f": {', '.join(counts)}." if counts else ", none with a recognized level, so none were analyzed."
         head = " ".join((f"{pluralize(self._line_count, 'line')}{counts_text}", *read_caveats, *self._caveats))
         rows = [*self._list_rows(FATAL), *self._restarts.list_rows(), *self._list_rows(ERROR), *self._list_rows(WARN)]
-        return "\n".join([head, "", "Most severe first:", "", *rows]) if rows else head
+        return join_blocks(t"{head}", t"Most severe first:", build_list(rows)) if rows else t"{head}"
 
-    def _list_rows(self, severity: str) -> list[str]:
+    def _list_rows(self, severity: str) -> list[Template]:
         """List fatal messages in log order, always including the last one. Other severities are listed by count."""
         messages = list(self._messages_by_severity[severity].values())
         if severity == FATAL:
@@ -142,14 +143,14 @@ class LogSummary:
             shown[-1] = messages[-1]
 
         rows = [
-            f"- {pluralize(message.count, 'time')}, first in line {message.line_number:,}: "
-            f"{clean_line(message.example, MAX_SHOWN_LENGTH)}"
+            t"{pluralize(message.count, 'time')}, first in line {message.line_number:,}: "
+            t"{message.example:.{MAX_SHOWN_LENGTH}}"
             for message in shown
         ]
         if hidden_count > 0:
             hidden_lines = sum(message.count for message in messages) - sum(message.count for message in shown)
             rows.append(
-                f"- and {pluralize(hidden_count, 'more type')} of {severity}, in {pluralize(hidden_lines, 'line')}"
+                t"and {pluralize(hidden_count, 'more type')} of {severity}, in {pluralize(hidden_lines, 'line')}"
             )
         return rows
 
@@ -182,6 +183,6 @@ def _pad_priority(field: re.Match[bytes]) -> bytes:
     return field[0] + b" " * (1 + int(field[1]))
 
 
-def summarize_log(text: str) -> str:
+def summarize_log(text: str) -> Template:
     """Return the formatted summary of a log held in memory."""
     return LogSummary.from_text(text).format()

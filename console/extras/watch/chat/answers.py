@@ -16,6 +16,7 @@ from console.model.session.listed_rows import FoundIn, SearchResult
 from console.model.session.session_api import UnavailableError
 from console.model.view import View
 from console.settings import NO_APPLICATION
+from console.util.markdown import render, unescape
 from console.util.quantity import parse_size
 
 from .context import ChatContext, ChatRequest
@@ -195,7 +196,8 @@ async def search_texts(context: ChatContext, request: ChatRequest) -> str:
 async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
     """Return the documentation for a fault or scenario, or describe the system if no name is given."""
     if not request.text:
-        return f"{describe_parts(context.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
+        parts = unescape(render(describe_parts(context.session.view())))
+        return f"{parts}\n\n`docs NAME` explains a fault or a failure scenario."
     try:
         results = await context.session.lookups.search.find(request.text)
     except UnavailableError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from string.templatelib import Template
 from typing import Any
 from urllib.parse import quote
 
@@ -23,7 +24,8 @@ from console.util.http.web_api import ApiError
 from console.util.input import caps
 from console.util.input.shapes import read_mapping
 from console.util.input.text_file import decode_text
-from console.util.safe_output import clean_line, escape_markdown
+from console.util.markdown import join_blocks, render
+from console.util.safe_output import clean_line
 
 from .github_api import list_items, prepare_text, request_github
 
@@ -61,27 +63,27 @@ def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest)
     """
     readable = list(filter(_is_readable, list_items(settings, token, f"pulls/{pull.number}/files")))
     readable.sort(key=lambda file: not _is_likely_reviewed(file))
-    reviews = list[str]()
-    unread = list[str]()
+    reviews = list[Template]()
+    unread = list[Template]()
     for number, file in enumerate(readable):
         if len(reviews) >= MAX_REVIEWS or number >= MAX_FILES:
-            unread.append(f"{len(readable) - number:,} more files were not read.")
+            unread.append(t"{len(readable) - number:,} more files were not read.")
             break
         try:
-            review = "\n\n".join(_review_file(settings, token, pull, file))
+            blocks = list(_review_file(settings, token, pull, file))
         except (ApiError, ValueError) as error:
-            note = f"{_format_name(file)} was not read: {escape_markdown(str(error), 300)}."
+            note = t"`{file['filename']!s:.200}` was not read: {error!s:.300}."
             if _is_likely_reviewed(file):
                 reviews.append(note)  # warrants a comment even if no other file was reviewed
             else:
                 unread.append(note)
             continue
-        if review:
-            reviews.append(review)
+        if blocks:
+            reviews.append(join_blocks(*blocks))
     if not reviews:
         return ""
-    head = "**Chaos Console** checked the cluster deployment files."
-    text = "\n\n".join((COMMENT_MARK, head, *unread[-MAX_REVIEWS:], *reviews))
+    head = t"**Chaos Console** checked the cluster deployment files."
+    text = render(join_blocks(Template(COMMENT_MARK), head, *unread[-MAX_REVIEWS:], *reviews))
     answer = read_mapping(_write_comment(settings, token, pull, prepare_text(text)))
     return clean_line(answer.get("html_url") or "", 300)
 
@@ -95,11 +97,9 @@ def _is_likely_reviewed(file: Mapping[str, Any]) -> bool:
     return bool(_LIKELY_NAME.search(str(file["filename"])) or _LIKELY_CHANGE.search(str(file.get("patch"))))
 
 
-def _format_name(file: Mapping[str, Any]) -> str:
-    return f"`{clean_line(file['filename'], 200).replace('`', '')}`"
-
-
-def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]) -> Iterator[str]:
+def _review_file(
+    settings: GitHubSettings, token: str, pull: PullRequest, file: Mapping[str, Any]
+) -> Iterator[Template]:
     """Yield the findings for a file and its diff, if the file type is supported.
 
     Raises:
@@ -121,7 +121,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     known_weaknesses = {(w.what, w.gravity) for w in weaknesses}
     diff_weaknesses = [w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known_weaknesses]
     weaknesses = [*weaknesses, *diff_weaknesses]
-    yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(weaknesses, checked)}"
+    yield t"`{name:.200}`, {kind}:\n{format_weaknesses(weaknesses, checked)}"
     if kind == FileKind.COMPOSE:
         plan = diff_file.format_plan(change)
         if plan:
