@@ -50,7 +50,7 @@ STORED_RUN = StoredRun(
 CAMPAIGN = StoredCampaign("a", "a", "a", "a", Budget(60.0), (), {}, "a", "a", "a", 0.0, 1.0, CampaignState.STOPPED, "a")
 ITEM = StoredItem(0, 0, "a", {"a|<b>": "a"}, "a", {}, ItemState.SKIPPED, "a", "a", 0.0, 1.0, CampaignSpending())
 OUTAGE = UnplannedOutage("a", "a", began=0.0, ended=1.0, ticket="a", fault="a", cause="a", notes=("a",))
-ROW = ChecklistRow(name="a", figure="a", clients="a", columns=(("a", "a"),))
+ROW = ChecklistRow(name="a", figure="a", clients="a", extra_cells=(("a", "a"),))
 CHECKLIST = Checklist(id="a", task=None, project="a", mode="a", began_wall=0.0, title="a", facts=(("a", "a"),))
 DECISION = Decision("a", "a", "a", ["a"], "open", ["a"], ["a"], [], ["a"], ["a"])
 CONTRADICTION = Contradiction("a", Claim("a", "a", "a"), Claim("a", "a", "a"), "a", "a", "a", "a")

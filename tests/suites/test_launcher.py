@@ -90,7 +90,7 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
         checklist = await wait_for_result(session)
         # The second scenario was cut short.
         assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
-        assert ("Stopped", "the kill switch was used") in checklist.facts
+        assert checklist.checks[0].explanation == "The test stopped early: the kill switch was used."
 
         plan = await session.live.launcher.plan(Task.CLUSTER_TEST)
         assert "press A" in plan.problem  # The kill switch disarms the console, and A re-arms it.
@@ -122,7 +122,7 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
 
     run_in_session(script)
     (path,) = list_checklist_files(tmp_path)
-    assert ("Stopped", "the console was closed") in read_checklist(path).facts
+    assert read_checklist(path).checks[0].explanation == "The test stopped early: the console was closed."
 
 
 def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_session, tmp_path, monkeypatch):
@@ -239,7 +239,7 @@ def test_stop_reverts_without_disarming(run_in_session):
         session.live.launcher.stop("stopped")
         checklist = await wait_for_result(session)
         assert checklist.list_failures() == ("store-kill", "store-pause")
-        assert checklist.summary.reason == "1 scenario inconclusive, 1 not run"
+        assert checklist.summary.reason == "1 scenario inconclusive, 1 not run; stopped early"
         assert not (await session.live.launcher.plan(Task.CLUSTER_TEST)).problem
 
     run_in_session(script)

@@ -15,9 +15,9 @@ import pytest
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
 from console.model.application import ProbeResult
-from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest
 from console.model.injections.fault_record import align_periods
+from console.model.results.checklist import Skip
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.session.clients.application_controller import NotReadyError
 from console.settings import ApplicationSettings
@@ -26,7 +26,6 @@ from console.suites.app.result import Survival
 from tests.support.results import format_session
 from tests.ui.map_reading import read_map
 
-from .judging import choose_code
 from .simulated_runs import play_faults
 
 pytestmark = pytest.mark.thorough
@@ -40,7 +39,7 @@ def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
     assert store.longest_stall_s > 5  # It has to wait for an election.
     assert leader.longest_stall_s > 5
     assert restart.reason == "requires a scratch lab"  # Only a disposable cluster may be stopped entirely.
-    assert choose_code(restart) == ExitCode.OK
+    assert restart.skip is Skip.NOT_APPLICABLE
 
 
 def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:
