@@ -17,6 +17,7 @@ from .labeled_enum import LabeledEnum
 DATA_CHECK = "data-intact"
 CRASH_CHECK = "no-crashes"
 LOCATION_CHECK = "servers-located"
+REVERT_CHECK = "revert-completed"
 RUN_CHECK = "scenario-run"
 
 
@@ -114,7 +115,7 @@ def choose_exit_code(status: CheckStatus, rollbacks: Iterable[Outcome] = ()) -> 
 
 def check_rollback(rollback: Outcome, detail: str = "") -> CheckResult:
     """Check that every fault was reverted, and that each revert was verified."""
-    name = "revert-completed"
+    name = REVERT_CHECK
     if rollback is Outcome.COMPLETE:
         return CheckResult(name, CheckStatus.PASS)
     explanation = f"The revert is {rollback.value}: {detail}." if detail else f"The revert is {rollback.value}."

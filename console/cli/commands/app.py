@@ -44,7 +44,6 @@ from console.faults.api_version import requests_api_v2
 from console.faults.safety.guard import describe_disarmed
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
-from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
 from console.model.results.checklist import Checklist
 from console.model.results.verdict import judge
@@ -276,5 +275,5 @@ async def _add_runs(results: Results, db: Database, test: Checklist) -> None:
         else:
             results.left_out.append((row.name, row.reason))
     verdict = judge([test])
-    if verdict.status is CheckStatus.UNKNOWN and not any(row.runs and not row.is_settled for row in test.rows):
+    if verdict.exit_code and not any(row.runs and not row.is_settled for row in test.rows):
         results.problem, results.problem_code = verdict.reason, verdict.exit_code

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, starmap
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from console.model.checks import CheckStatus
+from console.model.fault import Outcome
 from console.model.session.tasks import Task
 from console.util.formatting import join_words
 
 from .checklist import Checklist, ChecklistRow, Skip
 
+MAX_GROWTH = 1.5  # A failure that lasts this many times as long is worse.
 MAX_QUOTED_VALUE_LENGTH = 24
 REPORTED_CHANGE = "reported change"
 _FLAKY_STEP = "If you fixed something that the console cannot see, rerun the test with `--change 'what you changed'`."
 _SAME_TERMS_STEP = "Rerun the test with the objective and workload of the failed run, or leave that run out."
+_UNDONE_STEP = "Apply the change again and rerun the test, or leave the last run out."
 _LOST_WRITES_STEP = "A passing rerun cannot rule out lost writes. Once their cause is fixed, leave that run out."
 
 
@@ -76,17 +79,29 @@ class ScenarioHistory(Struct, frozen=True):
 
     @property
     def has_regressed(self) -> bool:
-        """Whether it still fails, and a check of it failed in an attempt after not failing in the previous one."""
+        """Whether it still fails, and one attempt was worse than the previous one."""
         judged = [each.row for each in self.attempts if each.row.status in (CheckStatus.PASS, CheckStatus.FAIL)]
-        is_new = (_list_failed_checks(later) - _list_failed_checks(earlier) for earlier, later in pairwise(judged))
-        return self.status is CheckStatus.FAIL and any(is_new)
+        return self.status is CheckStatus.FAIL and any(starmap(_is_worse, pairwise(judged)))
 
     @property
     def is_known_failure(self) -> bool:
-        """Whether it failed in the first test and in every repeat, without losing writes."""
-        has_always_failed = all(each.row.status is CheckStatus.FAIL for each in self.attempts)
-        is_repeated = self.attempts[0].number == 1 and len(self.attempts) > 1
-        return has_always_failed and is_repeated and not self.has_lost_writes
+        """Whether it missed the same objective in the first test and in every repeat, and did no other harm."""
+        first, *repeats = self.attempts
+        is_alike = (
+            row.status is CheckStatus.FAIL
+            and row.rollback is Outcome.COMPLETE
+            and result.limit_s == first.result.limit_s
+            for _, result, row in self.attempts
+        )
+        return first.number == 1 and bool(repeats) and all(is_alike) and not self.has_lost_writes
+
+
+def _is_worse(earlier: ChecklistRow, later: ChecklistRow) -> bool:
+    if _list_failed_checks(later) - _list_failed_checks(earlier):
+        return True
+    if later.status is CheckStatus.PASS or not (earlier.measured and later.measured and earlier.measured.at_most_s):
+        return False
+    return not later.measured.is_within(MAX_GROWTH * earlier.measured.at_most_s)
 
 
 def _list_failed_checks(row: ChecklistRow) -> set[str]:
@@ -134,16 +149,24 @@ def _judge_attempts(planned: Sequence[Attempt], group: Sequence[Checklist]) -> S
 
     rerun = [each for each in attempts if each.row.status in (CheckStatus.PASS, CheckStatus.FAIL)][-1]
     if rerun.row.status is CheckStatus.FAIL:
-        return ScenarioHistory(attempts, CheckStatus.FAIL)
+        is_left_behind = rerun.row.location and rerun.number < len(group)
+        next_step = f"Rerun {rerun.row.rerun_as} with `--location {rerun.row.location}`." if is_left_behind else ""
+        return ScenarioHistory(attempts, CheckStatus.FAIL, "did not run again" if is_left_behind else "", next_step)
     for failure in failures:
         if concessions := list(_list_concessions(failure.result, rerun)):
             finding = f"passed only with {join_words(concessions)}"
             return ScenarioHistory(attempts, CheckStatus.FAIL, finding, _SAME_TERMS_STEP)
-        if not _list_fixes(group, failure.number, rerun.number):
+        fixes = _list_fixes(group, failure.number, rerun.number)
+        if fixes and {e.label for e in fixes}.isdisjoint(
+            e.label for e in _list_fixes(group, failure.number, len(group))
+        ):
+            finding = "passed only with a change that the last run does not have"
+            return ScenarioHistory(attempts, CheckStatus.FAIL, finding, _UNDONE_STEP)
+        if not fixes:
             finding = "failed, and then passed with no recorded change (flaky)"
             return ScenarioHistory(attempts, CheckStatus.FAIL, finding, _FLAKY_STEP)
-    fixes = join_words([each.summarize() for each in _list_fixes(group, failures[-1].number, rerun.number)])
-    return ScenarioHistory(attempts, status, f"failed at first, and passed after {fixes}")
+    changes = join_words([each.summarize() for each in fixes])
+    return ScenarioHistory(attempts, status, f"failed at first, and passed after {changes}")
 
 
 def _list_concessions(failed: Checklist, rerun: Attempt) -> Iterator[str]:

@@ -70,7 +70,7 @@ def _compare_with_first(scenarios: Sequence[ScenarioHistory], open_checks: Seque
     if any(each.has_regressed for each in scenarios):
         return True
     is_clear = all(each.status in (CheckStatus.PASS, None) or each.is_known_failure for each in scenarios)
-    names = [attempt.row.name for each in scenarios for attempt in each.attempts if attempt.row.status]
+    names = [(test.task, test.mode, row.name) for each in scenarios for _, test, row in each.attempts if row.status]
     is_any_repeated = len(names) > len(set(names))
     return False if is_clear and is_any_repeated and not open_checks else None
 

@@ -5,7 +5,16 @@ from __future__ import annotations
 from functools import partial
 
 from console.model.application import DataStatus, Verification
-from console.model.checks import CRASH_CHECK, DATA_CHECK, CheckResult, CheckStatus, Duration, check_reach, merge_results
+from console.model.checks import (
+    CRASH_CHECK,
+    DATA_CHECK,
+    REVERT_CHECK,
+    CheckResult,
+    CheckStatus,
+    Duration,
+    check_reach,
+    merge_results,
+)
 from console.suites.checks import check_lifecycle
 from console.suites.evidence import Evidence
 from console.util.structs import replace
@@ -45,16 +54,15 @@ def judge_trial(
     failures = [result for result in results if result.status is CheckStatus.FAIL]
 
     # A failed revert has no verdict of its own, because `rollback` and the exit code report it.
-    verdict_by_check = {
-        RECOVERY_CHECK: trial.verdict,
-        DATA_CHECK: Survival.VERIFY_FAILED,
-        CRASH_CHECK: Survival.SERVER_CRASHED,
-    }
-    verdicts = [verdict_by_check[failure.name] for failure in failures if failure.name in verdict_by_check]
-    if merged.status is CheckStatus.PASS:
-        verdict = Survival.SURVIVED
+    failure = next((each for each in failures if each.name != REVERT_CHECK), None)
+    if failure is None:
+        verdict = Survival.SURVIVED if merged.status is CheckStatus.PASS else Survival.NOT_JUDGED
+    elif failure is recovery:
+        verdict = trial.verdict
+    elif failure.name == DATA_CHECK:
+        verdict = Survival.VERIFY_FAILED
     else:
-        verdict = verdicts[0] if verdicts else Survival.NOT_JUDGED
+        verdict = Survival.SERVER_CRASHED if failure.name == CRASH_CHECK else Survival.CHECK_FAILED
 
     quoted = failures or [merged]
     if failures and recovery.status is CheckStatus.UNKNOWN:

@@ -143,7 +143,8 @@ def _list_advice(result: ApplicationResult, shell: ShellOptions, *, needs_rerun:
         names = tuple(trial.fault for trial in hung) if merged else ()
         within_s = max(result.application.within, TIMEOUT_WITHIN_S)
         patient = _add_timeouts(shell, replace(_fix_sample_app(result.application), within=within_s), hung[0].driver)
-        risk = f"Requests still hang until the timeout, so this rerun allows {within_s:g}s. {timeouts.risk} {warning}"
+        limit = f"this rerun allows {within_s:g}s, which a comparison with a stricter test does not accept"
+        risk = f"Requests still hang until the timeout, so {limit}. {timeouts.risk} {warning}"
         return (
             *merged,
             replace(proxy_fix, commands=commands, scenarios=names),

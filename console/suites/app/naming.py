@@ -14,12 +14,12 @@ from console.util.safe_output import clean_structure
 # These start a program, or are subcommands of something that does.
 _LAUNCHER = re.compile(
     r"(env|sh|bash|exec|nice|timeout|java|python|node|ruby|php|perl|dotnet|go|cargo|npm|npx|yarn|pnpm|deno|bun|tsx|uv"
-    r"|poetry|pipenv|bundle|mvnw?|gradlew?|uvicorn|gunicorn|flask|rails|puma|docker|podman|compose)[\d.]*"
-    r"|run|start|serve|up|bootRun"
+    r"|poetry|pipenv|bundle|mvnw?|gradlew?|uvicorn|gunicorn|flask|rails|puma|docker|podman|compose|make|just)[\d.]*"
+    r"|(.*:)?(run|start|serve|up|dev|prod|bootRun)(:.*)?"
 )
 _OPTIONS_WITH_VALUES = frozenset(
     {"-cp", "-classpath", "--class-path", "-p", "--module-path", "--add-opens", "-e", "--env", "-v", "--volume"}
-    | {"--network", "-w", "--workers", "-b", "--bind", "-k", "--host", "--port", "-r", "--require", "-S", "-t"}
+    | {"--network", "-w", "--workers", "-b", "--bind", "-k", "--host", "--port", "-r", "--require", "-S", "-t", "-f"}
 )
 _GENERIC_NAMES = frozenset(
     {"", "app", "main", "server", "index", "manage", "wsgi", "asgi", "src", "dist", "bin", "cmd"}

@@ -23,6 +23,7 @@ class Survival(LabeledEnum):
     CRASHED = "crashed"
     VERIFY_FAILED = "verify failed"
     SERVER_CRASHED = "server crashed"  # A cluster server exited unexpectedly.
+    CHECK_FAILED = "check failed"  # Any other check.
     NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
     SKIPPED = "not played", "skipped"  # The fault was not injected.
 

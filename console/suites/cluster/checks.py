@@ -43,7 +43,7 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
         checks.insert(0, checks.pop())  # No other failure may hide a lost write.
     checks += _check_service(evidence)
     if evidence.command is not None:
-        checks.append(_check_command(evidence.command))
+        checks.append(_check_command(evidence.command, evidence.measurement))
     checks += _check_setup(evidence)
 
     return ScenarioResult(
@@ -131,10 +131,17 @@ def _can_hang_connections(evidence: ScenarioEvidence) -> bool:
     return leaves_connections_open and not evidence.has_timely_timeout
 
 
-def _check_command(command: CommandResult) -> CheckResult:
+def _check_command(command: CommandResult, measurement: ScenarioMeasurement | None) -> CheckResult:
     name = "command-succeeded"
-    if command.exit_code == 0:
+    has_stalled = measurement is not None and (measurement.outage.at_least_s or measurement.errors)
+    if command.exit_code == 0 and (command.stopped or command.has_changed_members or has_stalled):
         return CheckResult(name, CheckStatus.PASS)
+    if command.exit_code == 0:
+        explanation = "No server restarted, joined or left during the command, and no client was interrupted."
+        next_step = (
+            "Check that it targets this cluster, and waits for its work, for example with kubectl rollout status."
+        )
+        return CheckResult(name, CheckStatus.UNKNOWN, explanation, next_step)
     if command.exit_code is None:
         return CheckResult(name, CheckStatus.UNKNOWN, "The command has not finished.")
     explanation = f"The command failed with exit code {command.exit_code}."

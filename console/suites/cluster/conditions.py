@@ -83,22 +83,19 @@ def list_condition_warnings(runs: Sequence[ScenarioResult]) -> list[str]:
     return warnings
 
 
-def check_drift(runs: Sequence[ScenarioResult]) -> tuple[CheckResult, ...]:
-    """Return an unknown result for a lasting drop. Each scenario has its own baseline, so it cannot show one."""
-    measurements = [(run.name, run.measurement) for run in runs if run.measurement is not None]
+def find_drift(runs: Sequence[ScenarioResult]) -> tuple[ScenarioResult, CheckResult] | None:
+    """Return the run after which throughput stayed low, with an unknown result. Later baselines would hide that."""
+    measurements = [(run, run.measurement) for run in runs if run.measurement is not None]
     if not measurements or not (start_ops := measurements[0][1].baseline_ops):
-        return ()
-    low_since = ""
+        return None
+    low_since = None
     latest_ops = start_ops
-    for name, measurement in measurements:
+    for run, measurement in measurements:
         if measurement.settled_ops is not None:
             latest_ops = measurement.settled_ops
-            low_since = (low_since or name) if latest_ops <= DEGRADED_SHARE * start_ops else ""
-    if not low_since:
-        return ()
+            low_since = (low_since or run) if latest_ops <= DEGRADED_SHARE * start_ops else None
     rates = f"{round_rate(latest_ops):,g} ops/s, against {round_rate(start_ops):,g} at the start of the test"
-    explanation = f"Throughput has not returned since {low_since}: {rates}."
-    next_step = f"Run {low_since} alone with a rate-limited workload, to see whether it causes the drop."
-    return (
-        CheckResult("throughput-restored", CheckStatus.UNKNOWN, explanation, next_step, label="throughput stayed low"),
-    )
+    explanation = f"Throughput has not returned since this scenario: {rates}."
+    next_step = "Run it alone with a rate-limited workload, to see whether it causes the drop."
+    check = CheckResult("throughput-restored", CheckStatus.UNKNOWN, explanation, next_step)
+    return None if low_since is None else (low_since, check)

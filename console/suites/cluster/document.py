@@ -16,23 +16,22 @@ from console.suites.topology import summarize_topology
 from console.util.formatting import join_words
 from console.util.structs import replace
 
-from .conditions import check_drift
 from .plan_text import describe_assumption
-from .results import ClusterReport
+from .results import ClusterReport, ScenarioResult
 from .rows import build_row, describe_data
 
 MAX_LISTED_LOCATIONS = 12
 
 
 def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
-    rows = tuple(build_row(scenario, report) for scenario in report.scenarios)
+    rows = tuple(_summarize_runs(scenario, report) for scenario in report.scenarios)
     is_simulated = report.mode == Mode.SIMULATED
     assumption = ("Assumes", describe_assumption(report))
     result = replace(
         checklist,
         title="Cluster test with HTTP checks" if is_simulated and report.proxy.has_http_check else "",
-        rows=tuple(replace(row, duration_s=sum(run.duration_s for run in report.list_runs(row.name))) for row in rows),
-        checks=(*check_test_completed(report.stop_reason), *check_drift(report.runs)),
+        rows=rows,
+        checks=check_test_completed(report.stop_reason),
         limit_s=report.rto_s,
         tested=report.tested,
         other_failures=report.failed_requests - sum(row.figures.errors for row in rows if row.figures),
@@ -56,6 +55,11 @@ def add_report(checklist: Checklist, report: ClusterReport) -> Checklist:
     options = (*rerun.cluster, *rerun.test) if is_simulated else ()
     result = replace(result, simulator_options=options, has_simulated_fix=has_fix)
     return add_advice(result, advice, _list_next_steps(result, report))
+
+
+def _summarize_runs(worst: ScenarioResult, report: ClusterReport) -> ChecklistRow:
+    runs = report.list_runs(worst.name)  # An incomplete revert ends the test, so only the last run can have one.
+    return replace(build_row(worst, report), duration_s=sum(run.duration_s for run in runs), rollback=runs[-1].rollback)
 
 
 def _describe_repeats(report: ClusterReport) -> Facts:

@@ -137,9 +137,11 @@ class MaintenanceTrial(ScenarioTrial):
             self._samples.append(
                 _ServerSample(self.session.now(), restarting, frozenset(each.name for each in unhealthy))
             )
+            assert self.evidence.command is not None
+            if cluster.instances.keys() != before.keys():
+                self.evidence.command = replace(self.evidence.command, has_changed_members=True)
             before = cluster.instances
             command = self.evidence.command
-            assert command is not None
             if added := sorted(restarting.difference(command.stopped), key=natural_sort_key):
                 self.evidence.command = replace(command, stopped=(*command.stopped, *added))
                 self.progress.report("down", ", ".join(added))

@@ -108,6 +108,7 @@ class CommandResult(Struct, frozen=True):
     exit_code: int | None = None  # None if it is still running; negative if a signal ended it
     stopped: tuple[str, ...] = ()  # the servers that went down, in order
     outages: tuple[MaintenanceOutage, ...] = ()
+    has_changed_members: bool = False  # a server was added or removed
 
 
 class ScenarioResult(Struct, frozen=True, kw_only=True):
@@ -147,7 +148,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     @property
     def reason(self) -> str:
         """One sentence on its verdict."""
-        return self.pass_explanation or self.decisive.explanation
+        return self.pass_explanation if self.status is CheckStatus.PASS else self.decisive.explanation
 
     @property
     def explanation(self) -> str:
@@ -189,14 +190,18 @@ class ClusterReport(Struct, kw_only=True):
         checks = tuple(replace(check, next_step=complete(check.next_step)) for check in result.checks)
         return replace(result, checks=checks)
 
+    def add_check(self, run: ScenarioResult, check: CheckResult) -> None:
+        """Add what only the end of the test shows about a run."""
+        self.runs[self.runs.index(run)] = replace(run, checks=(*run.checks, check))
+
     def list_runs(self, name: str) -> list[ScenarioResult]:
         return [run for run in self.runs if run.name == name]
 
 
 def _rank_run(run: ScenarioResult) -> tuple[int, bool, bool, float]:
-    """Return a sort key that is highest for the worst run: by verdict, revert, lost writes and recovery time."""
+    """Return a sort key that is highest for the worst run: by verdict, lost writes, revert and recovery time."""
     recovery_s = 0.0
     if run.measurement is not None:
         recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")
     severity = [None, *CheckStatus].index(run.status)
-    return severity, run.rollback is not Outcome.COMPLETE, run.data.status is CheckStatus.FAIL, recovery_s
+    return severity, run.data.status is CheckStatus.FAIL, run.rollback is not Outcome.COMPLETE, recovery_s

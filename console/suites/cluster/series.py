@@ -16,12 +16,12 @@ from console.suites.series import Series
 from console.util.structs import replace
 
 from .checks import judge_run
-from .conditions import list_condition_warnings
+from .conditions import find_drift, list_condition_warnings
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
 from .results import ClusterReport, ScenarioResult
 from .rows import build_row
-from .scenarios import Scenario
+from .scenarios import Scenario, name_location
 from .setup import list_warnings
 from .trial import ScenarioTrial
 
@@ -39,9 +39,9 @@ async def run_scenarios(
     Args:
         crashes: A ledger that was created earlier, so that the test also covers its preparation.
     """
-    series = _ScenarioSeries(harness, plan, report, listener, crashes or CrashLedger(harness.session))
+    series = _ScenarioSeries(harness, plan, report, repeats, listener, crashes or CrashLedger(harness.session))
     harness.session.stuck_client.is_measuring_rejoin = True
-    await series.run_steps(series.list_steps(repeats))
+    await series.run_steps(series.list_steps())
 
 
 class _ScenarioSeries(Series[Scenario]):
@@ -52,6 +52,7 @@ class _ScenarioSeries(Series[Scenario]):
         harness: RunHarness,
         plan: Sequence[PlannedScenario],
         report: ClusterReport,
+        repeats: int,
         listener: ProgressListener,
         crashes: CrashLedger,
     ) -> None:
@@ -59,22 +60,28 @@ class _ScenarioSeries(Series[Scenario]):
         self._harness = harness
         self._plan = plan
         self._report = report
+        self._repeats = repeats
         self._position = ""
         self._run_index = 0
         self._began = 0.0
 
-    def list_steps(self, repeats: int) -> Iterator[Scenario]:
+    def list_steps(self) -> Iterator[Scenario]:
         """Yield each run. A scenario that the topology decides goes straight into the report."""
+        repeats = self._repeats
         total = repeats * sum(planned.result is None for planned in self._plan)
         number = 0
         for planned in self._plan:
             if planned.result is not None:
                 self._report.runs.append(planned.result)
                 continue
+            scenario = planned.scenario
             for _ in range(repeats):
                 number += 1
                 self._position = f"{number} of {total}"
-                yield planned.scenario
+                yield scenario
+                if location := self._report.runs[-1].location:  # A row has one location, so its repeats stay there.
+                    others = (each.title for each in scenario.domains if name_location(each) != location)
+                    scenario = replace(scenario, excluded=frozenset(others))
             self.progress.update_rows([build_row(self._report.scenarios[-1], self._report)])
 
     def begin_step(self, step: Scenario) -> None:
@@ -117,8 +124,13 @@ class _ScenarioSeries(Series[Scenario]):
         session.stuck_client.is_measuring_rejoin = False
         report.stop_reason = self.stop_reason
         for planned in self._plan:
-            if not report.list_runs(planned.scenario.name):
+            runs = report.list_runs(planned.scenario.name)
+            if not runs:
                 report.runs.append(planned.result or _build_unreached_result(planned.scenario))
+            elif planned.result is None and len(runs) < self._repeats:
+                report.add_check(runs[-1], check_not_run(f"Only {len(runs)} of its {self._repeats} runs started."))
+        if drift := find_drift(report.runs):
+            report.add_check(*drift)
         self.progress.update_rows(build_row(each, report) for each in report.scenarios)
         condition_warnings = list_condition_warnings(report.runs)
         report.warnings += condition_warnings

@@ -18,7 +18,7 @@ from tests.suites.cluster.builders import INTACT, judge, measure
 HEALTHY = replace(measure([100] * 40, fault_s=30), baseline_ops=1000.0)
 OVER_S = 30.5
 LATE = Bounds(40, 40)
-COMMAND = CommandResult("upgrade", pid=1, log="upgrade.log", exit_code=0)
+COMMAND = CommandResult("upgrade", pid=1, log="upgrade.log", exit_code=0, stopped=("tikv0",))
 OVERLOADED = RunConditions(overload="the host is overloaded")
 TIDB_PAUSE = {"scenario": "tidb-pause", "sql_targets": ("tidb0",)}
 STILL_SLOW = {"unrecovered": "throughput is low", "are_servers_back": True, "conditions": OVERLOADED}

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from console.suites.cluster.conditions import HostWatch, check_baseline, check_drift
+from console.suites.cluster.conditions import HostWatch, check_baseline, find_drift
 from console.suites.cluster.results import ClusterReport, RunConditions
 from console.util.structs import replace
 from tests.monitor.impact.clusters import build_cluster
@@ -66,7 +66,10 @@ def test_sparse_baseline_cannot_pass() -> None:
     [
         ([95, 90, 85], None),
         ([50, 50, 100], None),
-        ([95, 50, 40], "Throughput has not returned since 2: 40 ops/s, against 100 at the start of the test."),
+        (
+            [95, 50, 40],
+            "Throughput has not returned since this scenario: 40 ops/s, against 100 at the start of the test.",
+        ),
     ],
 )
 def test_lasting_drop_is_inconclusive(settled_ops: list[int], warning: str | None) -> None:
@@ -75,8 +78,12 @@ def test_lasting_drop_is_inconclusive(settled_ops: list[int], warning: str | Non
         replace(judge(replace(measurement, settled_ops=ops)), name=str(number))
         for number, ops in enumerate(settled_ops, 1)
     ]
-    assert [check.explanation for check in check_drift(runs)] == ([warning] if warning else [])
     report = ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=runs)
+    if drift := find_drift(runs):
+        report.add_check(*drift)
+    assert [(run.name, run.reason) for run in report.runs if run.verdict != "PASS"] == (
+        [("2", warning)] if warning else []
+    )
     assert judge_report(report).exit_code == (6 if warning else 0)
 
 

@@ -92,6 +92,12 @@ def test_harmful_command_fails(run_during, servers: list[str], options: dict, ch
 
 
 @pytest.mark.thorough
+def test_command_without_any_effect_is_inconclusive(run_during) -> None:
+    result = run_during()
+    assert result["result"] == "INCONCLUSIVE"
+    assert result["explanation"].startswith("No server restarted")
+
+
 def test_interrupt_reports_the_running_command(run_during) -> None:
     result = run_during(exit_code=None)
     assert result["result"] == "INCONCLUSIVE"

@@ -301,3 +301,16 @@ def test_unresponsive_host_stops_the_test_instead_of_being_skipped(monkeypatch: 
     fail_planning(monkeypatch, PlatformError("the host did not respond within 10s", retryable=True))
     with pytest.raises(RefusedError, match="CANNOT_CHECK: the host did not respond"):
         run_test("store-partition")
+
+
+def test_repeats_stay_in_one_zone_and_must_all_run() -> None:
+    injections = []
+
+    def interrupt_third_run(step, _lab, task) -> None:
+        injections.append(step == "injected")
+        if step == "baseline" and sum(injections) == 2:
+            task.cancel()
+
+    report = run_test("zone-kill", repeats=3, on_step=interrupt_third_run, zones=3)
+    assert len({run.location for run in report.runs}) == 1
+    assert [run.reason for run in report.scenarios] == ["Only 2 of its 3 runs started."]
