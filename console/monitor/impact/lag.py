@@ -18,7 +18,7 @@ from console.model.impact_periods import ImpactType, Source, clip_periods, merge
 from console.model.servers.election_settings import RaftSettings, read_raft_settings
 from console.util.formatting import format_duration
 
-from .lock_waits import list_lock_outages
+from .lock_waits import list_contended_periods, list_lock_outages
 from .recovery import measure_service
 from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
@@ -56,7 +56,25 @@ def list_cluster_outages(cluster: Cluster, impact: ClientImpact) -> list[Period]
 
     These give a lower bound for the lag, which can fail an app. A pass needs `list_observed_outages`.
     """
-    return merge_periods([*list_observed_outages(cluster, impact), *_list_unmeasured(cluster, impact)])
+    outages = merge_periods([*list_observed_outages(cluster, impact), *_list_unmeasured(cluster, impact)])
+    return merge_periods([*outages, *list_masked_locks(cluster, impact, outages)])
+
+
+def list_masked_locks(cluster: Cluster, impact: ClientImpact, cluster_outages: Sequence[Period]) -> list[Period]:
+    """Return the periods in which a late app may have waited for a failed server's locks, hidden by other contention.
+
+    An app that met its deadline anyway needs no such excuse, so its lag stays as measured.
+    """
+    application = cluster.application
+    if application is None:
+        return []
+    contended = merge_periods(list_contended_periods(application.sql_rounds, _list_storage_outages(impact)))
+    if not contended:
+        return []
+    lease_s = find_lease(cluster)
+    waits = [*list_outages(impact), *application.hangs]
+    late = [wait for wait in waits if find_lag(cluster_outages, wait, lease_s).seconds > application.within_s]
+    return [part for wait in late for part in clip_periods(contended, wait)]
 
 
 def list_observed_outages(cluster: Cluster, impact: ClientImpact) -> list[Period]:
@@ -65,10 +83,14 @@ def list_observed_outages(cluster: Cluster, impact: ClientImpact) -> list[Period
     stalls = [period for period in periods if period.type in (ImpactType.STALLED, ImpactType.BLOCKED)]
     outages = [gap for stall in stalls for gap in stall.gaps or [stall.span]]
     if cluster.application is not None:
-        storage_outages = [stall.span for stall in stalls if stall.type is ImpactType.STALLED]
         outages += _list_sql_outages(cluster.application.sql_rounds, cluster.t)
-        outages += list_lock_outages(cluster.application.sql_rounds, storage_outages, find_lease(cluster))
+        outages += list_lock_outages(cluster.application.sql_rounds, _list_storage_outages(impact), find_lease(cluster))
     return merge_periods(outages)
+
+
+def _list_storage_outages(impact: ClientImpact) -> list[Period]:
+    periods = () if impact.probes is None else impact.probes.periods
+    return [period.span for period in periods if period.type is ImpactType.STALLED]
 
 
 def _list_unmeasured(cluster: Cluster, impact: ClientImpact) -> Iterator[Period]:

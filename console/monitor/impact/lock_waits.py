@@ -2,14 +2,14 @@
 
 A failed TiDB server leaves locks until they expire. A transaction that waits for a failed store keeps its locks until
 TiDB gives up on that request, even if its client has disconnected. TiDB counts lock waits for all clients together, so
-only a clear rise above the baseline is attributed to the failure.
+only a clear rise above the baseline is attributed to the failure. Without one, constant contention leaves it unknown.
 """
 
 from __future__ import annotations
 
 import statistics
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from console.model.application import Period, SqlRound
 
@@ -35,6 +35,18 @@ def list_lock_outages(
         waits = _list_excess_waits([each for each in rounds if _began_in(each, window)], baseline)
         if waits:
             yield Period(window.began, waits[-1].t)
+
+
+def list_contended_periods(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
+    """Yield the periods after each failure in which some client kept waiting for locks, whoever held them."""
+    if not any(each.lock_waits for each in rounds):
+        return
+    for window in _list_lock_windows(rounds, storage_outages):
+        inside = (each for each in rounds if _began_in(each, window))
+        for has_waits, group in groupby(inside, key=lambda each: each.lock_waits > 0):
+            consecutive = list(group)
+            if has_waits and len(consecutive) >= MIN_LOCK_WAIT_ROUNDS:
+                yield Period(window.began, consecutive[-1].t)
 
 
 def _list_lock_windows(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:

@@ -93,16 +93,21 @@ def evaluate(
             Survival.NOT_JUDGED,
             id="SQL not probed after a failure",
         ),
-        pytest.param({"silent": range(21, 52), "lock_waits": range(121)}, Survival.LATE, id="constant lock contention"),
+        pytest.param(
+            {"silent": range(21, 52), "lock_waits": range(121)}, Survival.NOT_JUDGED, id="constant lock contention"
+        ),
+        pytest.param(
+            {"silent": range(21, 62), "lock_waits": range(121)}, Survival.LATE, id="too late for any masked lock"
+        ),
         pytest.param(
             {"silent": range(21, 52), "lock_waits": range(0, 121, 5)}, Survival.LATE, id="periodic lock contention"
         ),
         pytest.param(
-            {"hangs": (range(21, 52),), "lock_waits": range(121)}, Survival.LATE, id="hang with constant contention"
+            {"hangs": (range(21, 52),), "lock_waits": range(121)}, Survival.NOT_JUDGED, id="hang with contention"
         ),
         pytest.param(
             {"silent": range(21, 51), "store_down": range(21, 34), "lock_waits": range(121)},
-            Survival.LATE,
+            Survival.NOT_JUDGED,
             id="store down with constant contention",
         ),
         pytest.param(
@@ -159,6 +164,13 @@ def evaluate(
 )
 def test_only_time_in_which_sql_was_available_counts_against_the_app(seconds: dict, verdict: Survival) -> None:
     assert evaluate(**seconds).verdict is verdict
+
+
+def test_contention_does_not_change_the_figures_of_a_punctual_app() -> None:
+    seconds = {"silent": range(21, 33), "sql_down": range(21, 28)}
+    trial = evaluate(**seconds, lock_waits=range(121))
+    assert trial.verdict is Survival.SURVIVED
+    assert trial == evaluate(**seconds)
 
 
 def test_hung_request_fails_although_later_probes_pass() -> None:
