@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED
-from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, check_crashes, check_reach, merge_results
+from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, check_crashes, merge_results
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.consistency import Verdict
 from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, GateResult, Run, Status
@@ -19,13 +19,15 @@ from console.util.formatting import compact_units
 from console.util.structs import replace
 
 from . import criteria
-from .criterion_metrics import RunMeasures
+from .criterion_metrics import OUTAGE_METRIC, RunMeasures
+from .fault_evidence import list_fault_doubts
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
 from .hardening import advise_on_tso_stall, list_advice
-from .outage import describe_outage, list_tool_failures, summarize_outage
+from .outage import describe_outage, list_tool_failures, state_outage, summarize_outage
 from .run_conditions import describe_blindness
 from .run_state import RunState
 
+HYPOTHESIS_CHECK = "hypothesis-held"
 MANUAL_MARK = "manual:"
 # Matches the rollback steps that the console performs itself: reverting its injections, verifying the revert and
 # waiting for the steady state.
@@ -76,10 +78,14 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     targeted_components, affected_components = find_blast_radius(state)
     unintended_components = tuple(c for c in affected_components if c not in targeted_components)
     detection, recovery, verdicts = measure_run(state)
-    ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
+    doubts = _list_doubts(state)
+    doubt = doubts[0].clause if doubts else ""
+    ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record, doubt)
     gates = evaluate_all_gates(state, verdicts, ending)
-    status, why = _evaluate_status(state, verdicts, gates)
+    status, why = _evaluate_status(state, verdicts, gates, doubts)
+    next_steps = [each.next_step.removesuffix(".") for each in doubts] if status is Status.FAILED else []
     outage_s, outage = summarize_outage(state.impact)
+    advice = list_advice(state, verdicts, unintended_components, setting.elections)
     pd_advice = advise_on_tso_stall(setting.tso_stall_s, setting.elections)
     reverts = tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts)
     activities_in_start_order = tuple(state.activities[number] for number in sorted(state.activities))
@@ -112,7 +118,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         periods=() if state.impact is None else state.impact.periods,
         apps={} if state.impact is None else state.impact.apps,
         unexpected=_list_unexpected_events(state, unintended_components),
-        advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
+        advice=(*dict.fromkeys(next_steps), *advice, *pd_advice),
         reverts=reverts,
         steady_before=state.steady_before,
         steady_after=state.steady_after,
@@ -153,15 +159,18 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         affected=len(unintended_components),
         loads=state.loads,
         effects=state.effects,
-        revert_began=state.revert_began,
+        revert_began=state.faults_ended,
         store_fault_s=_measure_store_fault(state),
         raft=state.raft,
         check=state.evaluate_check(),
         application_lag_s=state.application_lag_s,
         verification=state.verification or NOT_VERIFIED,
+        is_client_unproven=state.is_client_unproven,
     )
-    verdicts = tuple(criteria.parse_criterion(text).evaluate(measures) for text in state.experiment.criteria)
-    return detection, recovery, verdicts
+    verdicts = [criteria.parse_criterion(text).evaluate(measures) for text in state.experiment.criteria]
+    if not state.has_destroyed_lab and not state.is_client_unproven:  # Recreating a lab stops every server.
+        verdicts += criteria.evaluate_default_outage(state.experiment.criteria, measures)
+    return detection, recovery, tuple(verdicts)
 
 
 def _measure_detection(state: RunState) -> float | None:
@@ -187,8 +196,8 @@ def _measure_store_fault(state: RunState) -> float | None:
     if services and services.isdisjoint(state.stores):
         return None
 
-    if state.revert_began is not None:
-        return state.revert_began - state.began
+    if state.faults_ended is not None:
+        return state.faults_ended - state.began
     latest = state.samples[-1].t if state.samples else state.began
     return latest - state.began
 
@@ -229,18 +238,29 @@ def _find_refusal_code(state: RunState) -> str:
     return RefusalCode.NOT_STEADY if state.steady_before is False else ""
 
 
+def _list_doubts(state: RunState) -> list[CheckResult]:
+    """Return why a run that nothing stopped may still not have tested its hypothesis. A dry run claims no test."""
+    if _find_stop_reason(state) or state.has_hit_limit or state.fail_fast_reason or state.experiment.runtime.dry:
+        return []
+    results = [*list_fault_doubts(state), *filter(None, [state.workload_check])]
+    return [result for result in results if result.status is CheckStatus.UNKNOWN]
+
+
 def _evaluate_status(
-    state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
+    state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult], doubts: Sequence[CheckResult]
 ) -> tuple[Status, str]:
     """Return the status of a run and the reason for it."""
-    results = [*_check_damage(state, verdicts), _check_hypothesis(state, verdicts), *check_reach(state.injections)]
+    results = [*_check_damage(state, verdicts), *(replace(each, explanation=each.clause) for each in doubts)]
+    results.append(_check_hypothesis(state, verdicts))
     for gate in gates:
         if gate.mandatory:  # A failed gate invalidates the run, but does not disprove its hypothesis.
             status = CheckStatus.PASS if gate.passed else CheckStatus.UNKNOWN
             results.append(CheckResult(gate.name, status, f"gate {gate.name}: {gate.message}"))
     merged = merge_results(results)
     reason = _describe_confirmation(state) if merged.status is CheckStatus.PASS else merged.explanation
-    return STATUS_BY_CHECK[merged.status], reason
+    is_outage_stated = merged.status is CheckStatus.FAIL and merged.name == OUTAGE_METRIC
+    outage = "" if is_outage_stated else state_outage(state.impact)
+    return STATUS_BY_CHECK[merged.status], f"{reason}; {outage}" if outage else reason
 
 
 def _check_damage(state: RunState, verdicts: Sequence[CriterionVerdict]) -> Iterator[CheckResult]:
@@ -262,12 +282,12 @@ def _check_damage(state: RunState, verdicts: Sequence[CriterionVerdict]) -> Iter
 
 def _check_hypothesis(state: RunState, verdicts: Sequence[CriterionVerdict]) -> CheckResult:
     """Check the criteria and the steady state. Either conclusion needs a complete run with reliable monitoring."""
-    name = "hypothesis-held"
+    name = HYPOTHESIS_CHECK
     gaps = [gap for gap in (_find_stop_reason(state), describe_blindness(state.samples)) if gap]
     if gaps:
         return CheckResult(name, CheckStatus.UNKNOWN, "; ".join(gaps))
     if rejection := _find_rejection(state, verdicts):
-        return CheckResult(name, CheckStatus.FAIL, rejection)
+        return rejection
     for verdict in verdicts:
         if verdict.passed is None:
             reason = f"{compact_units(verdict.criterion)} could not be measured"
@@ -277,20 +297,24 @@ def _check_hypothesis(state: RunState, verdicts: Sequence[CriterionVerdict]) -> 
     return CheckResult(name, CheckStatus.PASS)
 
 
-def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> str:
-    """Return the reason the hypothesis was rejected, or an empty string if it held."""
-    if state.has_hit_limit:
-        return f"stopped by {state.abort_reason}"
-    if state.fail_fast_reason:
-        return f"hypothesis failed during the method: {state.fail_fast_reason}"
+def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> CheckResult | None:
+    """Return why the hypothesis was rejected, or None if it held. A failed criterion is named after its metric."""
+    name = HYPOTHESIS_CHECK
     failed = [v for v in verdicts if v.passed is False]
-    if failed:
-        return compact_units(f"{failed[0].criterion} failed: {failed[0].actual}")
-    if state.deviation_reason:
-        return f"hypothesis failed after the method: {state.deviation_reason}"
-    if state.has_injected and not state.steady_after and not state.has_destroyed_lab:
-        return f"no steady state after the revert: {'; '.join(state.unsteady_after_reasons)}"
-    return ""
+    if state.has_hit_limit:
+        reason = f"stopped by {state.abort_reason}"
+    elif state.fail_fast_reason:
+        reason = f"hypothesis failed during the method: {state.fail_fast_reason}"
+    elif failed:
+        name = criteria.parse_criterion(failed[0].criterion).metric
+        reason = compact_units(f"{failed[0].criterion} failed: {failed[0].actual}")
+    elif state.deviation_reason:
+        reason = f"hypothesis failed after the method: {state.deviation_reason}"
+    elif state.has_injected and not state.steady_after and not state.has_destroyed_lab:
+        reason = f"no steady state after the revert: {'; '.join(state.unsteady_after_reasons)}"
+    else:
+        return None
+    return CheckResult(name, CheckStatus.FAIL, reason)
 
 
 def _describe_confirmation(state: RunState) -> str:

@@ -19,13 +19,16 @@ from console.model.incidents.incident import Incident
 from console.model.oracles import Oracle
 from console.model.results.measures import SAMPLED_MEASURES, measure_cluster, measure_reported_coverage
 from console.model.servers.election_settings import RaftSettings
-from console.monitor.impact.thresholds import MIN_MISSED_S
+from console.monitor.impact.thresholds import DEFAULT_RTO_S, MIN_MISSED_S
+from console.util.structs import replace
 
 from .criterion_metrics import (
+    CLIENT_METRICS,
     CRITERION_METRICS,
     FAILURES_BY_DATA_STATUS,
     LAG_METRIC,
     LEVEL_ORDER,
+    OUTAGE_METRIC,
     VERIFY_METRIC,
     RunMeasures,
 )
@@ -37,6 +40,7 @@ _CRITERION_PATTERN = re.compile(
 _LOST_SAMPLES = "client impact was not measured during a part of the fault"
 _NO_CLIENT = "store metrics cannot show worst-case client impact; `y` starts a workload"
 TOOL_WAS_DOWN = "the load tool was down"
+_DEFAULT_OUTAGE_HELP = "the default limit; to expect a longer outage, add an `outage` criterion"
 
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
@@ -98,6 +102,8 @@ class Criterion(Struct, frozen=True):
     def evaluate(self, measures: RunMeasures) -> CriterionVerdict:
         """Return the verdict: passed, failed, or not measured."""
         metric = CRITERION_METRICS[self.metric]
+        if measures.is_client_unproven and self.metric in CLIENT_METRICS:
+            return self._build_unmeasured("the client may not use this cluster")
         stall_verdict = self._evaluate_probe_stall(measures)
         if stall_verdict is not None:
             return stall_verdict
@@ -109,6 +115,8 @@ class Criterion(Struct, frozen=True):
 
         # A failure always counts, but a pass counts only if the measurement is reliable.
         passed = _compare(actual, self.op, self.value)
+        if metric.read_limit is not None and _compare(metric.read_limit(measures), self.op, self.value) != passed:
+            return self._build_unmeasured(TOOL_WAS_DOWN if measures.impact.tool_downtimes else _LOST_SAMPLES)
         if passed and (reason := self._find_unreliable_reason(measures)):
             return self._build_unmeasured(reason)
         return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
@@ -209,6 +217,24 @@ def add_application_criteria(texts: Sequence[str], within_s: float, *, verifies:
         defaults.append(_DATA_CRITERION)
     metrics = {parse_criterion(text).metric for text in texts}
     return (*texts, *(str(criterion) for criterion in defaults if criterion.metric not in metrics))
+
+
+def evaluate_default_outage(texts: Iterable[str], measures: RunMeasures) -> list[CriterionVerdict]:
+    """Return the verdict of the default outage limit, unless the run is within it or these criteria set their own.
+
+    A `write_gap` limit can raise the default. A throughput criterion decides which drops are acceptable, which leaves
+    only the stalls.
+    """
+    stated = [parse_criterion(text) for text in texts]
+    metrics = {criterion.metric for criterion in stated}
+    if OUTAGE_METRIC in metrics:
+        return []
+    gap_limits = (float(each.value) for each in stated if each.metric == "write_gap" and each.op in ("<", "<="))
+    default = Criterion(OUTAGE_METRIC, "<=", max([DEFAULT_RTO_S, *gap_limits]))
+    verdict = default.evaluate(replace(measures, counts_drops=metrics.isdisjoint({"throughput", "throughput_min"})))
+    if verdict.passed:
+        return []
+    return [verdict if verdict.passed is None else replace(verdict, meaning=_DEFAULT_OUTAGE_HELP)]
 
 
 def evaluate_verification(verification: Verification) -> CriterionVerdict:

@@ -16,10 +16,16 @@ from console.model.oracles import Oracle, OracleResult
 from console.model.servers.election_settings import RaftSettings
 from console.monitor.impact.reference_rates import measure_run_baseline
 
+from .outage import measure_outage
+
 LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
 LAG_METRIC = "app_lag"
+OUTAGE_METRIC = "outage"
 VERIFY_METRIC = "verify_failures"
+CLIENT_METRICS = frozenset(
+    {"throughput", "throughput_min", "throughput_after", "errors", "latency", "latency_late", OUTAGE_METRIC, LAG_METRIC}
+)
 FAILURES_BY_DATA_STATUS = {DataStatus.PASSED: 0.0, DataStatus.FAILED: 1.0}
 
 
@@ -40,6 +46,8 @@ class RunMeasures(Struct, frozen=True):
     verification: Verification = NOT_VERIFIED
     impact: ImpactSummary = ImpactSummary()
     raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
+    is_client_unproven: bool = False  # The samples come from a client that may not use this cluster.
+    counts_drops: bool = True  # Whether a drop below half of the baseline is an outage, like a stall.
 
 
 class CriterionMetric(Struct, frozen=True):
@@ -55,6 +63,8 @@ class CriterionMetric(Struct, frozen=True):
     explain: Callable[[RunMeasures], str] | None = None  # Describes this run's result, replacing `help`.
     # For client metrics: returns whether the load tool was down for too long for a criterion to pass.
     lacks_load: Callable[[RunMeasures], bool] | None = None
+    # If gaps in the samples make `read_value` a lower bound: returns the upper bound.
+    read_limit: Callable[[RunMeasures], float] | None = None
 
     @property
     def is_worst_case(self) -> bool:
@@ -209,6 +219,13 @@ def _calculate_reached_share(load: MeasuredLoad) -> float | None:
     return 100 * load.reached / load.offered if load.offered else None
 
 
+def _find_outage_limit(run: RunMeasures) -> float:
+    times = [sample.t for sample in run.samples if sample.phase != "baseline"]
+    elapsed_s = times[-1] - times[0] if times else 0.0
+    outage = measure_outage(run.impact, includes_drops=run.counts_drops)
+    return max(outage.at_least_s, min(outage.at_most_s, elapsed_s))
+
+
 def _count_violations(run: RunMeasures) -> float | None:
     if run.check is None:
         return None
@@ -268,6 +285,12 @@ CHECK_METRICS: Mapping[str, CriterionMetric] = {  # A criterion on any of these 
 CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "detection": CriterionMetric("s", "time from injection to first detection", lambda run: run.detection_s),
     "recovery": CriterionMetric("s", "time from revert to steady state", lambda run: run.recovery_s),
+    OUTAGE_METRIC: CriterionMetric(
+        "s",
+        "longest client stall or drop below half of the baseline",
+        lambda run: measure_outage(run.impact, includes_drops=run.counts_drops).at_least_s,
+        read_limit=_find_outage_limit,
+    ),
     LAG_METRIC: CriterionMetric(
         "s", "longest app downtime while the cluster was available", lambda run: run.application_lag_s
     ),

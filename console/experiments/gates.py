@@ -27,6 +27,7 @@ class RunEnding(Struct, frozen=True):
     stopped: str  # Why the method stopped early.
     rerun_command: str
     record: str  # Path of the recording.
+    doubt: str = ""  # Why a completed method may not have tested the hypothesis.
 
 
 def evaluate_mandatory_gates(
@@ -141,7 +142,8 @@ def _evaluate_hypothesis(
             f"{passed_count} of {len(verdicts)} criteria passed" if verdicts else "based on steady state only"
         )
         is_tested = state.began is not None or not state.experiment.breaks
-        return is_tested and not run_ending.stopped, run_ending.stopped or criteria_text
+        problem = run_ending.stopped or run_ending.doubt
+        return is_tested and not problem, problem or criteria_text
     if state.began is None:
         return None, "nothing injected yet"
     if not verdicts:

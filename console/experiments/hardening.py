@@ -47,7 +47,7 @@ _ADVICE_BY_METRIC = {
     "level": "add a dedicated rule to alert at the right level",
 }
 
-_ELECTION_METRICS = ("throughput_min", "write_gap")
+_ELECTION_METRICS = ("throughput_min", "write_gap", "outage")
 _TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
 _DATA_SUGGESTION = Suggestion(
     cause="start with the verify output",

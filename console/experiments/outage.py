@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from console.model.clients.impact_summary import ImpactSummary
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods
 from console.model.results.run_behaviour import format_number
 from console.monitor.impact.app_text import list_affected
 from console.monitor.impact.impact_text import describe_impact, format_length
+from console.monitor.impact.recovery import Bounds, find_longest_s
 from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 
 
@@ -16,9 +17,37 @@ def find_outage(impact: ImpactSummary) -> ImpactPeriod | None:
     With short election timeouts, some regions recover before all client threads have blocked, so an outage can appear
     as only a drop in throughput.
     """
-    slowdowns = impact.select(ImpactType.DEGRADED)
+    return max(_list_outages(impact), key=lambda period: period.seconds, default=None)
+
+
+def _list_outages(impact: ImpactSummary, *, includes_drops: bool = True) -> list[ImpactPeriod]:
+    slowdowns = impact.select(ImpactType.DEGRADED) if includes_drops else []
     drops = [period for period in slowdowns if period.mean_ops < UNEXPLAINED_SHARE * (period.baseline_ops or 0.0)]
-    return max([*impact.select(ImpactType.STALLED), *drops], key=lambda period: period.seconds, default=None)
+    return [*impact.select(ImpactType.STALLED), *drops]
+
+
+def _list_app_stalls(impact: ImpactSummary) -> list[ImpactPeriod]:
+    return [stall for app in impact.apps.values() for stall in app.select(ImpactType.STALLED)]
+
+
+def measure_outage(impact: ImpactSummary, *, includes_drops: bool = True) -> Bounds:
+    """Return the longest outage of the clients or of one SQL app. Unmeasured time adds only to the upper bound."""
+    if impact.source is None:
+        return Bounds()
+    outages = _list_outages(impact, includes_drops=includes_drops)
+    measured = [*outages, *_list_app_stalls(impact)]
+    at_least_s = max((each.seconds - each.unmeasured_s for each in measured), default=0.0)
+    downtimes = [each.span for each in impact.tool_downtimes]
+    spans = merge_periods([*downtimes, *(each.span for each in outages)], MIN_MISSED_S)
+    with_downtime = (span for span in spans if any(span.began <= each.began <= span.ended for each in downtimes))
+    return Bounds(at_least_s, max(at_least_s, find_longest_s(with_downtime)) + impact.unmeasured_s)
+
+
+def state_outage(impact: ImpactSummary | None) -> str:
+    """Return a clause about the longest outage for the verdict line, or an empty string if none was measured."""
+    outages = [] if impact is None else [*_list_outages(impact), *_list_app_stalls(impact)]
+    longest = max(outages, key=lambda period: period.seconds, default=None)
+    return "" if longest is None else f"the longest outage was {format_length(longest)}"
 
 
 def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:

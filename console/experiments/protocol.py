@@ -26,6 +26,7 @@ from console.monitor.observe.supervised_source import run_concurrently
 from console.util.formatting import pluralize
 
 from . import criteria
+from .client_evidence import check_workload_use
 from .load_ramp import LoadRamp
 from .phases.baseline_phase import BaselinePhase
 from .phases.file_phases import FileHypothesis, FileRollbacks
@@ -146,7 +147,7 @@ class Execution:
         """
         state = self.state
         steps = (*state.experiment.method, *state.experiment.rollbacks)
-        has_custom_actions = any(step.acts and not step.injects and not step.reverts for step in steps)
+        has_custom_actions = any(step.is_custom_action for step in steps)
         allows_kills = has_custom_actions or state.is_partly_applied
         state.crashes = await self._context.list_crashes(state.list_expected_exits(), allows_kills=allows_kills)
         if state.crashes:
@@ -178,6 +179,7 @@ class Execution:
         incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
         state.refresh_check(cluster)
+        state.record_fault_ends(context)
         state.samples.append(criteria.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
         state.effect_watch.add_cluster(
             cluster, injected=state.phase != "baseline", reverted=state.revert_began is not None
@@ -197,6 +199,8 @@ class Execution:
         impact = self._context.measure_impact(began)
         if not self._is_impact_final:
             state.impact = summarize_span(impact, began, is_exact=True)
+            state.workload_check = check_workload_use(cluster, impact)
+            state.is_client_unproven = impact.is_client_unproven
         if cluster.workload.by_application and cluster.reads.rounds:
             state.application_lag_s = measure_lag(cluster, impact, Period(began, cluster.t))
 
@@ -291,6 +295,7 @@ class Execution:
         if not state.injections and not state.has_injected and not state.is_partly_applied:
             return False
         reason = state.describe_end()
+        state.record_fault_ends(self._context, reverted_kind="")
         if state.revert_began is None:
             self._add_mark(RunEvent.REVERT_STARTED, f"{pluralize(len(state.injections), 'injection')}: {reason}")
             diagnoses = [self._context.find_diagnosis(incident.id) for incident in state.incidents.values()]

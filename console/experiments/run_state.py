@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from console.model.application import DataStatus, Verification
+from console.model.checks import CheckResult
 from console.model.clients.client_impact import ClientImpact
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
@@ -47,6 +48,11 @@ class DiagnosisSummary(NamedTuple):
 class CanaryResult(NamedTuple):
     is_intact: bool | None  # None if they were not checked.
     message: str
+
+
+class FaultEnd(NamedTuple):
+    t: float
+    is_requested: bool  # The run reverted the fault, as opposed to finding that it had expired or was gone.
 
 
 _NO_CANARY = CanaryResult(None, "no canary was written")
@@ -165,6 +171,8 @@ class RunState:
     began: float | None = None  # Time of the first injection or custom action.
     stores: frozenset[str] = frozenset()  # Store names at the start of the method.
     injections: list[Injection] = field(default_factory=list)
+    fault_ends: dict[str, FaultEnd] = field(default_factory=dict)  # By injection ID.
+    unlocated: list[str] = field(default_factory=list)  # Servers that a host or zone fault may have missed.
     # Finished method steps and rollbacks, keyed by the number that each drew when it started. Background steps can
     # finish out of order.
     activities: dict[int, ExecutedActivity] = field(default_factory=dict)
@@ -172,6 +180,8 @@ class RunState:
     incidents: dict[str, Incident] = field(default_factory=dict)
     raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
     impact: ImpactSummary | None = None  # Client impact since the first injection.
+    workload_check: CheckResult | None = None  # Whether the clients use this cluster. None before the first injection.
+    is_client_unproven: bool = False  # The client that the samples come from may not use this cluster.
     application_lag_s: float | None = None  # The longest so far. None unless both app and cluster are measured.
 
     # The file's own steady-state hypothesis. A result is None if there is no hypothesis or it was not evaluated.
@@ -210,6 +220,25 @@ class RunState:
     def is_partly_applied(self) -> bool:
         """Whether an injection failed midway, so that it may have taken effect."""
         return self.refusal is not None and self.refusal.code.was_attempted
+
+    def record_fault_ends(self, context: RunContext, *, reverted_kind: str | None = None) -> None:
+        """Record which faults have ended since the last call.
+
+        Args:
+            reverted_kind: The fault type that the run is about to revert, or an empty string for all types.
+        """
+        for injection in self.injections:
+            is_active = context.is_still_injected([injection])
+            if not is_active or reverted_kind in ("", injection.kind):
+                self.fault_ends.setdefault(injection.id, FaultEnd(context.now(), is_requested=is_active))
+
+    @property
+    def faults_ended(self) -> float | None:
+        """When the last fault expired or its revert began. One-shot faults and custom actions last until the revert."""
+        ends = [self.fault_ends.get(each.id) if each.state.live else None for each in self.injections]
+        if self.revert_began is None or not ends or None in ends or self.experiment.has_custom_actions:
+            return self.revert_began
+        return min(self.revert_began, max(end.t for end in ends if end is not None))
 
     def list_expected_exits(self) -> list[ExpectedExit]:
         """Return the periods in which process exits are expected: from each injection until its revert is verified."""

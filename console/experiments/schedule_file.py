@@ -47,7 +47,8 @@ def build_file(
         "steady_state": {"latency_ms": STEADY_LATENCY_MS},
         "consistency": STALE_READS if stale_reads else True,
         "rollback_plan": ["revert the injections and verify it", "wait for steady state"],
-        "success_criteria": ["violations = 0", *oracle_criteria],
+        # Downtime is no finding here, and the faults can follow each other faster than clients recover.
+        "success_criteria": ["violations = 0", *oracle_criteria, f"outage <= {MAX_DURATION_S:g}s"],
     }
     return {
         "title": title,

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 
 from console.model.clients.builtin_load import LOAD_COMPONENT
-from console.model.component import SERVER_ROLES, Role
+from console.model.component import Role
 from console.model.fault import (
     DOMAIN,
     FAR_SIDE,
@@ -31,8 +31,7 @@ from console.model.fault_types import FAULTS
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
 from console.model.results.measures import describe_load
-from console.model.servers.domains import DomainType
-from console.model.servers.locations import map_locations
+from console.model.servers.locations import list_unlocated
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
@@ -377,10 +376,7 @@ def _list_unlocated(guard_input: GuardInput) -> tuple[str, ...]:
     """Return the servers whose host or zone is unknown, if the request targets a host or zone."""
     if not guard_input.domain:
         return ()
-    domain_type = DomainType(guard_input.domain.partition(":")[0])
-    locations = map_locations(domain_type, guard_input.instances, guard_input.cluster)
-    servers = (each.service for each in guard_input.instances if each.role in SERVER_ROLES)
-    return tuple(name for name in servers if name not in locations)
+    return list_unlocated(guard_input.domain, guard_input.instances, guard_input.cluster)
 
 
 def _freeze_target(target: InstanceFacts) -> Target:

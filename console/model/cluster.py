@@ -28,6 +28,7 @@ from .sql.error_codes import ErrorCodes, sum_error_codes
 from .sql.sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
 
+CLIENT_USE_KIND = "use"  # observation kind
 PATH_KIND = "path"
 REGION_LIST_KIND = "region-list"  # observation kind
 SQL_SERVERS_KIND = "sql-servers"
@@ -563,6 +564,8 @@ class Cluster(Struct, frozen=True):
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
     load_tool: LoadToolState | None = None  # if set, the only source of `workload`
+    # Whether the load tool (`client`) and the app (`application`) were seen to use this cluster, if a test has looked.
+    client_use: Mapping[str, bool] = EMPTY_MAPPING
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # recent crashes that left a crash log, oldest first
     departed: frozenset[str] = frozenset()  # stores that PD has removed

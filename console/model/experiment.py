@@ -198,6 +198,10 @@ class Step(Struct, frozen=True):
         return self.injects or self.raw.get("type") == "action"
 
     @property
+    def is_custom_action(self) -> bool:
+        return self.acts and not self.injects and not self.reverts
+
+    @property
     def measured(self) -> bool:
         """Whether it is a load step, whose throughput is measured before the method continues."""
         return self.peak or self.percent is not None
@@ -294,6 +298,11 @@ class Experiment(Struct, frozen=True):
     def breaks(self) -> bool:
         """Whether the method can change the cluster. False for a dry run that skips actions."""
         return self.runtime.dry not in ("actions", "activities") and any(s.acts for s in self.method)
+
+    @property
+    def has_custom_actions(self) -> bool:
+        """Whether the method has a third-party action, whose target and duration are unknown."""
+        return any(step.is_custom_action for step in self.method)
 
     @property
     def name(self) -> str:

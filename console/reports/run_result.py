@@ -43,6 +43,8 @@ def build_run_result(run: StoredRun, records: Sequence[FaultRecord] = ()) -> Che
     facts = run.facts
     status = find_check_status(run.status) or CheckStatus.UNKNOWN
     label = "REFUSED" if facts.get("exit_code") == ExitCode.REFUSED else status.label
+    if status is CheckStatus.PASS and facts.get("dry"):
+        label = "DRY RUN"
     if run.rollback != Outcome.COMPLETE:
         status = CheckStatus.FAIL
         label = f"REVERT {run.rollback}"

@@ -123,7 +123,8 @@ class FakeWorld:
             return self.refusal
         self.injected = self.t
         target = Target("tikv1", "c1", "lab-tikv1-1", "x")
-        return (Injection("j1", "lab", request.kind, (target,), state=InjectionState.VERIFIED, called=self.t),)
+        number = sum(call.startswith("inject") for call in self.calls)
+        return (Injection(f"j{number}", "lab", request.kind, (target,), state=InjectionState.VERIFIED, called=self.t),)
 
     async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
         self.calls.append(f"put back {kind}".strip())

@@ -323,7 +323,7 @@ def test_shrinking_preserves_original_failure(explore: Any) -> None:
     saved = check_experiment(read_document(Path(result["saved"])))
 
     assert [step.kind for step in saved.method] == ["random-merge", "kill"]
-    assert saved.criteria == ("violations = 0", "unequal_replicas = 0")
+    assert saved.criteria == ("violations = 0", "unequal_replicas = 0", "outage <= 600s")
     assert (result["exit_code"], result["shrinking_ended"]) == (ExitCode.CHECK_FAILED, "")
     assert len(result["rounds"][-1]["experiment"]["method"]) > len(saved.method)
 

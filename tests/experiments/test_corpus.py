@@ -29,6 +29,7 @@ from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
+from console.model.incidents.incident import Incident
 
 from .fake_world import FakeWorld
 
@@ -59,8 +60,15 @@ class ToolkitWorld(FakeWorld):
     """A fake world with a made-up clock, in which the file's own activities really run."""
 
     toolkit: ToolkitProcess
+    acted_at: float | None = None
+
+    def list_incidents(self) -> list[Incident]:
+        """Show a brief incident after an action, because a run without any effect would be inconclusive."""
+        return [] if self.acted_at is None else [Incident("i1", self.acted_at, self.acted_at, (), (), self.acted_at)]
 
     async def perform_activity(self, step: Step) -> str:
+        if step.acts:
+            self.acted_at = self.t
         return await self.toolkit.perform_activity(step.raw, step.path)
 
     async def evaluate_hypothesis(self, sample: Sample, when: str) -> HypothesisState | None:

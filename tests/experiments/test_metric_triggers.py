@@ -146,6 +146,7 @@ class CriterionCase(NamedTuple):
 CRITERION_CASES = [
     CriterionCase("detection < 1s", "latency", passes_in="store-kill"),
     CriterionCase("recovery < 5s", "store-kill"),
+    CriterionCase("outage < 5s", "store-kill"),
     CriterionCase("app_lag <= 10s", "stuck-app", passes_in="healthy-app"),  # app downtime on an available cluster
     CriterionCase("verify_failures = 0", "damaged-app", passes_in="healthy-app"),
     CriterionCase("throughput >= 50%", "latency"),

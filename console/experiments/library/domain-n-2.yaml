@@ -52,5 +52,6 @@ extensions:
       - "level = RED"
       - "detection < 5s"
       - "recovery < 120s"
+      - "outage <= 60s"
     allow_quorum_loss: true
     widens: "N-1: single store failure"

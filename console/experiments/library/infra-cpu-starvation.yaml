@@ -50,3 +50,4 @@ extensions:
       - "coverage >= 100%"
       - "stores >= 2"
       - "recovery < 120s"
+      - "outage <= 60s"

@@ -50,3 +50,4 @@ extensions:
     success_criteria:
       - "coverage_late >= 90%"
       - "recovery < 120s"
+      - "outage <= 60s"

@@ -51,4 +51,5 @@ extensions:
       - "coverage >= 100%"
       - "stores >= 3"
       - "throughput_after >= 70%"
+      - "outage <= 60s"
     canary: false

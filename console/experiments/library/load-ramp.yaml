@@ -101,6 +101,7 @@ extensions:
       - "coverage >= 100%"
       - "stores >= 3"
       - "throughput_after >= 70%"
+      - "outage <= 120s"
     abort_if:
       - "errors > 5% for 5s"
     canary: false

@@ -50,4 +50,5 @@ extensions:
       - "coverage >= 100%"
       - "stores >= 3"
       - "members >= 3"
+      - "outage <= 60s"
     canary: false

@@ -14,6 +14,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.platform import PlatformError
 from console.model.results.measures import describe_load
 from console.model.results.run_values import RunEvent
+from console.model.servers.locations import list_unlocated
 
 from .file_phases import MarkListener
 
@@ -166,6 +167,7 @@ class MethodPhase:
 
     async def _revert(self, step: Step) -> _StepResult:
         """Revert and verify the active injections, or those of one fault type, before the method continues."""
+        self._state.record_fault_ends(self._context, reverted_kind=step.reverted_kind)
         self._state.reverts = await self._context.revert(f"experiment step {step.name!r}", step.reverted_kind)
         for revert in self._state.reverts:
             self._state.reverted_at.setdefault(revert.injection, self._context.now())
@@ -214,6 +216,9 @@ class MethodPhase:
             return _StepResult(succeeded=False, message=message)
 
         state.injections += result
+        if domain := result[0].domain:
+            unlocated = list_unlocated(domain, before.instances.values(), before)
+            state.unlocated += [name for name in unlocated if name not in state.unlocated]
         if state.began is None:
             call_times = [injection.called for injection in result if injection.called is not None]
             state.began = min(call_times, default=began)

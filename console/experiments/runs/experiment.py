@@ -55,6 +55,7 @@ from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
+from .client_use import observe_application
 from .evidence import collect_evidence, map_roles, read_versions
 from .follow_up import escalate_run
 from .harness import RunHarness
@@ -416,8 +417,10 @@ async def _run_under_load(harness: RunHarness, execution: Execution, report: Ste
     """
     session = harness.session
     state = execution.state
+    if state.experiment.breaks:
+        await observe_application(harness, report)
     if session.load_tool is not None and not state.experiment.runtime.dry:
-        refusal = await run_with_load_tool(session.load_tool, state.experiment, execution.run, report)
+        refusal = await run_with_load_tool(harness, state.experiment, execution.run, report)
         state.refusal = refusal or state.refusal
     elif await needs_builtin_load(harness, state.experiment):
         state.refusal = await start_builtin_load(session, report)

@@ -14,9 +14,10 @@ from console.model.injections.refusal_code import RefusalCode
 from console.model.session.session_api import RefusedError
 from console.monitor.impact.thresholds import STEADY_S
 from console.monitor.state.client_metrics.builtin_load import has_client, is_serving_load
-from console.session.clients.load_tool_controller import LoadToolController, LoadToolError
+from console.session.clients.load_tool_controller import LoadToolError
 from console.session.live import Session
 
+from .client_use import start_load_tool
 from .harness import RunHarness
 
 
@@ -44,19 +45,21 @@ def _has_seen_traffic(cluster: Cluster) -> bool:
 
 
 async def run_with_load_tool(
-    tool: LoadToolController,
+    harness: RunHarness,
     experiment: Experiment,
     run: Callable[[], Awaitable[object]],
     emit: Callable[[str, str], None],
 ) -> Refusal | None:
     """Call `run` while keeping the user's load tool running. Return a refusal if the run cannot start."""
+    tool = harness.session.load_tool
+    assert tool is not None
     for step in experiment.method:
         if step.injects and step.kind in BUILTIN_LOAD_KINDS:
             return Refusal(RefusalCode.NO_LOAD, f"{step.kind} cannot control {tool.command.name}; run without --load")
     tool.repeats = True
     try:
         try:
-            await tool.start()
+            await start_load_tool(harness, emit)
         except LoadToolError as error:
             return Refusal(RefusalCode.NO_LOAD, str(error))
         emit("load", tool.command.redacted)

@@ -76,6 +76,12 @@ def map_locations(domain_type: DomainType, instances: Iterable[LocatedInstance],
     return {instance.service: zones[instance.service] for instance in instances if instance.service in zones}
 
 
+def list_unlocated(domain: str, instances: Collection[LocatedInstance], cluster: Cluster) -> tuple[str, ...]:
+    """Return the servers that may be in a domain such as `zone:b`, because their host or zone is unknown."""
+    locations = map_locations(DomainType(domain.partition(":")[0]), instances, cluster)
+    return tuple(each.service for each in instances if each.role in SERVER_ROLES and each.service not in locations)
+
+
 def map_zones(cluster: Cluster) -> dict[str, str]:
     """Map components to zones, including the stores that only PD reports."""
     return _assign_zones(list(cluster.instances.values()), cluster)

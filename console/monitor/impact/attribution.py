@@ -251,7 +251,7 @@ def _choose_measurement(impact: ClientImpact, fault: FaultSpan, own: Sequence[Im
 
 def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) -> bool:
     """Return whether a source has a baseline from before the fault and samples for its whole duration so far."""
-    if measurement.source is Source.STORES:
+    if measurement.source is Source.STORES or (measurement is impact.traffic and impact.is_client_unproven):
         return False
     slack_s = MAX_MISSING_SAMPLES * measurement.latest.seconds
     end = min(fault.ended, impact.t)

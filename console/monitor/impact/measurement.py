@@ -17,6 +17,7 @@ from console.monitor.impact.probe_errors import ProbeCounts
 from console.util.structs import replace
 
 from .app_impact import AppImpactLog
+from .client_reaction import has_reacted
 from .merging import add_probe_periods, interpret_server_periods
 from .reference_rates import list_load_changes
 from .thresholds import HOLD_S, MAX_BRIDGED_S, MAX_DETECTION_LAG_S, MAX_INTERVALS, MAX_MISSING_SAMPLES, RELEARN_S
@@ -97,8 +98,15 @@ class ImpactLog:
         if impact.traffic is not self.latest.traffic or impact.shows_probes != self.latest.shows_probes:
             history = _extend_history(self._earlier_traffic, impact)
         apps = self._app_log.update(cluster.apps, cluster.t, faults, periods) if cluster.apps.loads else impact.apps
-        self.latest = replace(impact, periods=periods, history=replace(history, periods=periods), apps=apps)
+        impact = replace(impact, periods=periods, history=replace(history, periods=periods), apps=apps)
+        self.latest = self._add_client_use(impact) if cluster.client_use else impact
         return self.latest
+
+    def _add_client_use(self, impact: ClientImpact) -> ClientImpact:
+        is_unseen = impact.traffic is not None and self._cluster.client_use.get(impact.traffic.source) is False
+        has_client_reacted = impact.has_client_reacted or (is_unseen and has_reacted(impact, self.injected))
+        is_unproven = is_unseen and not has_client_reacted
+        return replace(impact, has_client_reacted=has_client_reacted, is_client_unproven=is_unproven)
 
     def _select_recent(self, measurement: Measurement | None, *, is_live: bool) -> list[ImpactPeriod]:
         periods = () if measurement is None else measurement.periods

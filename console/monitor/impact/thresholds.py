@@ -59,6 +59,7 @@ MAX_RECURRENCE_GAP_S = 10.0  # errors or disruptions that are at most this far a
 MIN_RECURRENCE_S = 15.0  # a pool has replaced its stale connections by then, so a longer series is a disruption
 
 # Recovery
+DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
 MIN_HUNG_S = 5.0  # a request that has waited this long is hung
 FAILOVER_S = 25.0  # longer than a leader lease plus an election, so any disruption until then belongs to the failover
 

@@ -11,6 +11,7 @@ from console.model.clients.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
+    CLIENT_USE_KIND,
     PATH_KIND,
     REGION_LIST_KIND,
     SQL_METRICS_KIND,
@@ -23,6 +24,7 @@ from console.model.component import PLAIN_ROLES, Role
 from console.model.consistency import CheckState, Verdict
 from console.model.crash import CRASH_LOG_KIND
 from console.model.health.membership import is_in_other_cluster
+from console.model.impact_periods import Source
 from console.model.load_tool import STATE_KIND
 from console.model.observation import (
     BUILTIN_LOAD,
@@ -132,6 +134,11 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, sources={**cluster.sources, name: health}, platform=platform)
 
 
+def _fold_client_use(cluster: Cluster, obs: Observation) -> Cluster:
+    source = Source.APPLICATION if obs.src == APPLICATION else Source.CLIENT
+    return replace(cluster, client_use={**cluster.client_use, source: obs.data is True})
+
+
 def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     state = msgspec.convert(obs.data, CheckState)
     before = cluster.consistency
@@ -216,6 +223,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
         REPORT_KIND: application.fold_report,
         VERIFY_KIND: application.fold_verification,
         SQL_ROUND_KIND: application.fold_sql_round,
+        CLIENT_USE_KIND: _fold_client_use,
     },
     SQL_MONITOR: {
         PROBE_KIND: sql_evidence.fold_probe,
@@ -226,7 +234,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     },
     BUILTIN_LOAD: {"state": builtin_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,
-    LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},
+    LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state, CLIENT_USE_KIND: _fold_client_use},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
 }
 _FOLDERS_OF_MEMBERS: dict[str, _Folder] = {**_FOLDERS_BY_KIND, "check/": pd.fold_check, "config/": pd.fold_config}

@@ -95,6 +95,11 @@ class LoadCommand:
         launcher = clean_line(self.redact(launcher), MAX_NAME_LENGTH)
         return f"{self._tool} cannot be stopped through {launcher}, so it keeps running until its own time limit"
 
+    @property
+    def is_local(self) -> bool:
+        """Whether this is a known tool that ends when the console stops it. A script could start one anywhere."""
+        return bool(self._tool) and not self.warning
+
     def without_time_limit(self) -> LoadCommand:
         """Return a command that runs until it is stopped. A script, or a tool that cannot be stopped, is unchanged."""
         tool = "go-tpc" if self._program == "tiup" and "bench" in self.words else _find_tool(self.words)
