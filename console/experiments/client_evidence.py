@@ -42,7 +42,7 @@ def check_workload_use(cluster: Cluster, impact: ClientImpact) -> CheckResult:
         subject, next_step = cluster.load_tool.name, _TOOL_STEP
     else:
         return CheckResult(WORKLOAD_CHECK, CheckStatus.PASS)
-    explanation = f"Nothing shows that {subject} uses this cluster: the servers counted no requests from it."
+    explanation = f"Nothing shows that {subject} uses this cluster: no requests could be traced to it."
     return CheckResult(WORKLOAD_CHECK, CheckStatus.UNKNOWN, explanation, next_step)
 
 
