@@ -12,13 +12,13 @@ from console.faults.scratch.evidence import format_place
 from console.faults.scratch.record import ScratchRecord
 from console.model.session.tasks import Task, TaskChoice, TaskPlan, is_simulator_only
 from console.model.view import Mode
+from console.monitor.impact.thresholds import DEFAULT_RTO_S
 from console.session.live import Session
 from console.util.structs import replace
 
 from .app.faults import APPLICATION_FAULTS, FAULT_ESTIMATE_S, ApplicationFault
 from .cluster.lifecycle import ClusterTest
 from .cluster.plan_text import describe_role, describe_step, list_cautions, list_facts
-from .cluster.results import DEFAULT_RTO_S
 from .cluster.scenarios import SCENARIOS, get_selectable_name
 
 DEFAULT_DEMO = "store-kill"

@@ -48,12 +48,13 @@ from console.model.exit_codes import ExitCode
 from console.model.results.verdict import judge
 from console.model.scratch import SETTING_FORM
 from console.model.session.tasks import Task
+from console.monitor.impact.thresholds import DEFAULT_RTO_S
 from console.reports.results import Results
 from console.session.options import Options
 from console.suites.background import DASHBOARD_LINK
 from console.suites.checklist import add_sharing_steps, create_checklist
 from console.suites.cluster.lifecycle import ClusterTest, prepare_test, publish_report
-from console.suites.cluster.results import DEFAULT_RTO_S, ClusterReport
+from console.suites.cluster.results import ClusterReport
 from console.suites.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
 from console.suites.runner import TrialError
 from console.util.pending_input import discard_pending_input

@@ -27,15 +27,14 @@ _PROBE_IGNORES_CLUSTER = (
     "the probe kept passing while each store was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"
 )
-_STORES_IDLE = "the probe passed, but the stores received no requests"
-_UNPROVEN = "no fault has affected the probe, so nothing shows that it uses this cluster"
+_UNPROVEN = (
+    "nothing shows that the probe uses this cluster: no requests could be traced to it, and no fault affected it"
+)
 _PROBE_STEP = "Use a probe that reads or writes data in this cluster."
 _PROOF_STEP = f"{_PROBE_STEP} Also select {PROVING_FAULT}, which tests that."
 
 
-def judge_trial(
-    trial: FaultTrial, evidence: Evidence, *, uses_cluster: bool | None, are_stores_idle: bool
-) -> FaultTrial:
+def judge_trial(trial: FaultTrial, evidence: Evidence, *, uses_cluster: bool | None) -> FaultTrial:
     """Return the trial with its checks and final verdict.
 
     Args:
@@ -45,7 +44,7 @@ def judge_trial(
     recovery = _check_recovery(trial)
     results = (
         recovery,
-        check_probe(uses_cluster=uses_cluster, are_stores_idle=are_stores_idle),
+        check_probe(uses_cluster=uses_cluster),
         *_check_data(trial.data),
         *check_lifecycle(evidence),
         *check_reach(evidence.injections),
@@ -86,15 +85,13 @@ def _check_recovery(trial: FaultTrial) -> CheckResult:
     return CheckResult(RECOVERY_CHECK, trial.verdict.status, trial.reason, label=trial.verdict.label, measured=lag)
 
 
-def check_probe(*, uses_cluster: bool | None, are_stores_idle: bool = False) -> CheckResult:
+def check_probe(*, uses_cluster: bool | None) -> CheckResult:
     """Check that the probe depends on the cluster. A static page survives every fault."""
     check = partial(CheckResult, "probe-uses-cluster")
     if uses_cluster:
         return check(CheckStatus.PASS)
     if uses_cluster is False:
         return check(CheckStatus.UNKNOWN, _PROBE_IGNORES_CLUSTER, _PROBE_STEP)
-    if are_stores_idle:
-        return check(CheckStatus.UNKNOWN, _STORES_IDLE, _PROBE_STEP)
     return check(CheckStatus.UNKNOWN, _UNPROVEN, _PROOF_STEP)
 
 

@@ -51,7 +51,6 @@ class ProbeBaseline(Struct, frozen=True):
 
     counts: ProbeCounts = ProbeCounts()
     latency_s: float = 0.0
-    are_stores_idle: bool = False  # No store reported any client requests.
 
 
 NO_BASELINE = ProbeBaseline()

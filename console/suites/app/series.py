@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from console.experiments.runs.client_use import observe_application
 from console.experiments.runs.harness import RunHarness
 from console.faults.api_version import uses_api_v2
 from console.faults.lab import Lab
@@ -11,6 +12,7 @@ from console.model.checks import check_rollback, merge_results
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.impact_periods import Source
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
 from console.model.results.checklist import ChecklistRow, ScenarioChart, Skip, Tested
@@ -110,8 +112,6 @@ class ApplicationTest(Series[ApplicationFault]):
         self.progress.report("waiting", f"for the app on the {self._harness.mode.value} cluster")
         await application.wait_until_ready()
         is_scratch = await self._harness.find_scratch() is not None
-        if self._settings.is_simulated:  # The sample app is part of the simulated cluster.
-            self._state.probe_uses_cluster = True
         await self._identify_tables()
         self._servers = await list_servers(self._harness)
         if self._state.sql is not None:
@@ -120,6 +120,9 @@ class ApplicationTest(Series[ApplicationFault]):
         if self.tables == []:
             self.coverage = RegionCoverage(note="not measured; the probe touches no table")
             return
+        if self._state.probe_uses_cluster is None:
+            await observe_application(self._harness, self.progress.report)
+            self._state.probe_uses_cluster = self._session.cluster.client_use.get(Source.APPLICATION) or None
         if is_scratch and self._state.sql is None:
             self.progress.report("warm-up", "app ready; sampling its keys")
             await self._state.watch.warm_up()

@@ -138,8 +138,7 @@ class ApplicationTrial(Trial):
         uses_cluster = self._state.probe_uses_cluster
         if uses_cluster is None:  # A TiDB fault that affected the probe is evidence for itself, but not for others.
             uses_cluster = measured.probe_uses_cluster
-        are_stores_idle = self._watch.baseline.are_stores_idle
-        return judge_trial(measured, self.evidence, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)
+        return judge_trial(measured, self.evidence, uses_cluster=uses_cluster)
 
     async def _wait_for_steady_state(self) -> None:
         application = self.session.application

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 
-from console.experiments.runs.harness import POLL_S, RunHarness
+from console.experiments.runs.harness import RunHarness
 from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.clients.client_impact import ClientImpact
 from console.model.component import SERVER_ROLES
@@ -67,11 +66,8 @@ class ApplicationWatch:
     async def measure_baseline(self) -> None:
         """Measure the probes with no active fault. Raises InconclusiveError if they are too slow or too unreliable."""
         began = self._session.now()
-        store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # Earlier rates include the key scan.
 
         def is_finished() -> bool:
-            if rates := self._list_store_request_rates():
-                store_rates.append(sum(rates))
             if self.application.end:  # The app has exited, so there is nothing left to wait for.
                 return True
             window = self._find_last_window(began)
@@ -84,7 +80,6 @@ class ApplicationWatch:
         self.baseline = ProbeBaseline(
             counts=count_probes(self.application, window),
             latency_s=self._measure_latency(window),
-            are_stores_idle=bool(store_rates) and not any(store_rates),
         )
         self._session.pipeline.impact_log.set_probe_baseline(self.baseline.counts)
 
@@ -123,13 +118,6 @@ class ApplicationWatch:
         total_s = sum(interval.spent_us or 0 for interval in intervals) / 1e6
         count = sum(interval.count for interval in intervals)
         return total_s / max(1, count)
-
-    def _list_store_request_rates(self) -> list[float]:
-        rates = []
-        for store in self._session.cluster.stores.values():
-            if store.metrics is not None and "grpc_n" in store.metrics.rates:
-                rates.append(store.metrics.rates["grpc_n"])
-        return rates
 
     async def wait_for_steady_process(self) -> bool:
         """Return whether a restarted app serves for `STEADY_S` without an outage or extra errors."""

@@ -87,6 +87,8 @@ def _check_service(evidence: ScenarioEvidence) -> list[CheckResult]:
     if evidence.waits.is_observed:
         checks.append(_check_hung_requests(evidence))
     checks += [_check_rejoin(evidence), _check_writes(evidence), _check_read_probes(evidence)]
+    if evidence.workload_use is not None:
+        checks.append(replace(evidence.workload_use, is_final=evidence.workload_use.status is CheckStatus.UNKNOWN))
     if evidence.scenario.scope is not Scope.PD_LEADER:  # The TSO probe always depends on the PD leader.
         checks.append(_check_target_use(evidence))
     if evidence.sql_targets and evidence.scenario.kind is not FaultType.KILL:
@@ -263,6 +265,10 @@ def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
         return _miss_rto(check, f"{subject} still hung after {format_duration(seconds)}", evidence)
     if is_open:
         return check(CheckStatus.UNKNOWN, "A request was still waiting when the fault ended.", REPLAY_STEP)
+    unclear_s = max(waits.unclear_s if evidence.command else waits.unclear_until_s, evidence.rejoin_unclear_s)
+    if (waits.unclear_count or unclear_s > evidence.rto_s) and not evidence.has_timely_timeout:
+        explanation = "A connection of the load tool was silent for too long. It may be hung, idle or in a slow query."
+        return check(CheckStatus.UNKNOWN, explanation, "Run this scenario with the built-in workload.")
     if waits.ended_by and _can_hang_connections(evidence):
         explanation = f"A hung request may have been ended by {waits.ended_by}, instead of a failover."
         return check(CheckStatus.UNKNOWN, explanation, "Let the test start the workload, without a time limit.")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from console.faults.scratch.record import ScratchRecord
+from console.model.checks import CheckResult
 from console.model.servers.election_settings import PdSettings, RaftSettings
 from console.model.servers.pd_endpoint import PdEndpoint
 from console.monitor.impact.thresholds import MIN_HUNG_S
@@ -44,10 +45,12 @@ class ScenarioEvidence(Evidence):
 
     target_requests_per_s: float | None = None  # The client requests that needed the target just before the fault.
     requests_error: str = ""  # Why they could not be counted.
+    workload_use: CheckResult | None = None  # Set whenever `measurement` is.
     command: CommandResult | None = None
     measurement: ScenarioMeasurement | None = None
     waits: RequestWaits = field(default_factory=RequestWaits)
     rejoin_wait_s: float = 0.0  # The longest wait of a request after the revert, or after any restart.
+    rejoin_unclear_s: float = 0.0  # The same for a wait that may not be a hang.
     data: DataResult = field(default_factory=DataResult)
     conditions: RunConditions = field(default_factory=RunConditions)
     are_servers_back: bool = False  # `unrecovered` refers to the workload, and every server is healthy.

@@ -14,6 +14,7 @@ from console.model.platform import PlatformError
 from console.model.results.checklist import Checklist, ChecklistRow
 from console.model.session.session_api import RefusedError
 from console.model.session.tasks import Task
+from console.monitor.impact.thresholds import DEFAULT_RTO_S
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.suites.checklist import create_checklist
@@ -29,7 +30,7 @@ from console.util.structs import replace
 
 from .document import add_report
 from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test, require_scenario
-from .results import DEFAULT_RTO_S, REPORTS_FOLDER, ClusterReport, ScenarioResult
+from .results import REPORTS_FOLDER, ClusterReport, ScenarioResult
 from .rows import build_row
 from .scenarios import Scenario
 from .series import run_scenarios
@@ -79,7 +80,7 @@ class ClusterTest:
         )
         self.harness.session.reading.set_wanted(is_wanted=True)  # Distinguishes storage outages from proxy outages.
         try:
-            report.workload = await start_workload(self.harness, report.client_timeout_s)
+            report.workload = await start_workload(self.harness, progress, report.client_timeout_s)
         except RefusedError as error:
             raise TrialError(f"failed to start the workload: {error}", ExitCode.NOT_RUN) from error
         progress.report("workload", report.workload)

@@ -83,7 +83,7 @@ class MaintenanceTrial(ScenarioTrial):
                 self.progress.enter_phase(self.name, Phase.RECOVER)
                 await self.harness.clock.sleep(MIN_REJOIN_S)
                 problem = await self._watch.wait_for_steady_state(reported_after=self.session.now())
-                await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)
+                await self.harness.wait_until(lambda: not self._hangs.waits.is_pending, evidence.rto_s)
         finally:
             evidence.fault = Period(began, self.session.now())
             evidence.waits = self._hangs.waits

@@ -19,7 +19,6 @@ from console.suites.topology import ServerRow
 from console.util.structs import replace
 
 REPORTS_FOLDER = "cluster-tests"  # in the data directory
-DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
 
 
 class DataResult(Struct, frozen=True):

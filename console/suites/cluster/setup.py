@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 
+from console.experiments.runs.client_use import start_load_tool
 from console.experiments.runs.harness import RunHarness
 from console.faults.cross_platform.builtin_load import read_builtin_load
 from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
@@ -15,6 +16,7 @@ from console.model.component import Role
 from console.model.consistency import CheckRequest
 from console.model.health.membership import list_components
 from console.model.platform import PlatformError
+from console.suites.progress import Progress
 from console.tidb.sql_grants import require_grants
 from console.tidb.sql_probe import SqlProbe
 from console.tikv.pd_curl import format_pd_curl
@@ -106,14 +108,14 @@ def identify_workload(harness: RunHarness) -> str:
     return f"built-in {builtin_load.describe_workload(harness.settings.load.workload, rate)}"
 
 
-async def start_workload(harness: RunHarness, client_timeout_s: float | None) -> str:
+async def start_workload(harness: RunHarness, progress: Progress, client_timeout_s: float | None) -> str:
     """Start the workload unless one is running, and describe it. Raises RefusedError."""
     session = harness.session
     if session.load_tool is not None:
         # A restart during the test would leave a gap in the measurement, and release hung connections.
         session.load_tool.command = session.load_tool.command.without_time_limit()
         session.load_tool.repeats = True
-        await session.load_tool.start()
+        await start_load_tool(harness, progress.report)
     elif not find_running_workload(harness):
         min_threads = CONNECTIONS_PER_SQL_SERVER * len(list_components(session.cluster, Role.TIDB))
         defaults = harness.settings.load  # Not the values of an earlier `:load`.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
+from console.experiments.client_evidence import check_workload_use
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.component import Role
@@ -218,7 +219,7 @@ class ScenarioTrial(Trial):
         def is_decided() -> bool:
             if self.has_fault_ended():
                 return True
-            if self._hangs.waits.hung_count and not evidence.has_timely_timeout:
+            if self._hangs.waits.is_pending and not evidence.has_timely_timeout:
                 return False
             if self.session.cluster.leader in evidence.servers:
                 return False  # A PD leader with a hung disk can keep its lease, so the outage may still be ahead.
@@ -246,6 +247,7 @@ class ScenarioTrial(Trial):
             measurement = add_restart(evidence.measurement, measurement)
         self._measured = Period(began, window.ended)
         evidence.measurement = measurement
+        evidence.workload_use = check_workload_use(self.session.cluster, impact)
         evidence.is_tso_probed = self._watch.is_tso_probed(window)
         evidence.is_storage_available = self._watch.is_storage_available()
 
@@ -272,9 +274,10 @@ class ScenarioTrial(Trial):
             async with run_concurrently("hung requests", self._hangs.run(since)):
                 await self.harness.clock.sleep(min_wait_s)
                 problem = await self._watch.wait_for_steady_state(stable_s, reported_after=self.session.now())
-                await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)
+                await self.harness.wait_until(lambda: not self._hangs.waits.is_pending, evidence.rto_s)
         finally:
             evidence.rejoin_wait_s = max(evidence.rejoin_wait_s, self._hangs.waits.longest_s)
+            evidence.rejoin_unclear_s = max(evidence.rejoin_unclear_s, self._hangs.waits.unclear_s)
         return self._require_reports(problem)
 
     def _require_reports(self, problem: str) -> str:

@@ -86,10 +86,6 @@ class PendingRequests:
                 waits.unclear_s.append(wait_s)
         return waits
 
-    def list_waits(self, pid: int, now: float) -> list[float]:
-        """Return the certain waits of a fault that could have begun at any time."""
-        return self.sample(pid, now, fault_began=now).certain_s
-
     @property
     def _max_silence_s(self) -> float:
         return min(max(MIN_HUNG_S, USUAL_SILENCE_RATIO * self._usual_silence_s), MAX_USUAL_SILENCE_S)

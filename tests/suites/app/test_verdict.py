@@ -49,10 +49,10 @@ RESTART = FAULT_BY_NAME["cluster-restart"]
 INJECTED = Period(began=20.0, ended=70.0)
 
 
-def judge(trial: FaultTrial, *, uses_cluster=True, are_stores_idle=False, **changes: object) -> FaultTrial:
+def judge(trial: FaultTrial, *, uses_cluster=True, **changes: object) -> FaultTrial:
     """Combine the recovery verdict with the other checks, which pass by default."""
     evidence = Evidence(**{"is_complete": True, "crashes": (), **changes})
-    return judge_trial(trial, evidence, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)
+    return judge_trial(trial, evidence, uses_cluster=uses_cluster)
 
 
 def build_report(t: float, **fields: object) -> Observation:
@@ -285,17 +285,17 @@ def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_clust
     cluster = fold_seconds(no_timestamps=range(21, 81), silent=silent)
     trial = evaluate_trial(RESTART, cluster, INJECTED, cluster_down=Period(65, 70))
     assert trial.probe_uses_cluster is uses_cluster
-    assert judge(trial, uses_cluster=uses_cluster, are_stores_idle=False).verdict is verdict
+    assert judge(trial, uses_cluster=uses_cluster).verdict is verdict
 
 
 @pytest.mark.parametrize(
-    ("uses_cluster", "are_stores_idle", "code"),
-    [(None, True, ExitCode.NOT_RUN), (True, True, ExitCode.OK), (None, False, ExitCode.NOT_RUN)],
-    ids=["use unknown, stores idle", "use proven, stores idle", "use unknown, stores busy"],
+    ("uses_cluster", "code"),
+    [(None, ExitCode.NOT_RUN), (True, ExitCode.OK)],
+    ids=["use unknown", "use proven"],
 )
-def test_app_passes_only_if_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
+def test_app_passes_only_if_probe_uses_cluster(uses_cluster, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
-    assert choose_code(judge(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)) == code
+    assert choose_code(judge(trial, uses_cluster=uses_cluster)) == code
 
 
 @pytest.mark.parametrize(

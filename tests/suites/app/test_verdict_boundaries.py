@@ -197,8 +197,8 @@ def test_evidence_that_the_probe_uses_the_cluster(evaluate, facts: dict, uses_cl
 def test_first_failure_decides_and_all_are_quoted(before: Survival, after: Survival, reason: str) -> None:
     trial = FaultTrial(fault="store-kill", verdict=before, reason="recovery")
     evidence = Evidence(is_complete=True, crashes=(SimpleNamespace(summary="tikv1 crashed"),))
-    crashed = judge_trial(trial, evidence, uses_cluster=True, are_stores_idle=False)
-    healthy = judge_trial(trial, Evidence(is_complete=True, crashes=()), uses_cluster=True, are_stores_idle=False)
+    crashed = judge_trial(trial, evidence, uses_cluster=True)
+    healthy = judge_trial(trial, Evidence(is_complete=True, crashes=()), uses_cluster=True)
     assert (crashed.verdict, crashed.reason, crashed.crashes) == (after, reason, ("tikv1 crashed",))
     assert (healthy.verdict, healthy.reason) == (before, "recovery")
 
@@ -207,7 +207,7 @@ def test_first_failure_decides_and_all_are_quoted(before: Survival, after: Survi
 def test_data_check_applies_only_to_a_new_verification_result(status: DataStatus) -> None:
     expected = {DataStatus.PASSED: "pass", DataStatus.FAILED: "fail", DataStatus.INCONCLUSIVE: "unknown"}
     trial = FaultTrial(fault="store-kill", verdict=Survival.LATE, reason="late", data=Verification(status))
-    checks = judge_trial(trial, Evidence(), uses_cluster=True, are_stores_idle=False).checks
+    checks = judge_trial(trial, Evidence(), uses_cluster=True).checks
     statuses = {check.name: check.status.value for check in checks}
     assert statuses.get("data-intact") == expected.get(status)
     assert statuses["app-recovered"] == ("unknown" if status is DataStatus.STILL_FAILING else "fail")

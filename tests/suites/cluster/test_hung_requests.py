@@ -13,7 +13,7 @@ import pytest
 from console.model.cluster import Cluster
 from console.model.load_tool import LoadToolState, ToolDowntime, ToolFailure, ToolPhase
 from console.suites.cluster.hung_requests import HangWatch, RequestWaits
-from console.workloads.tools.pending_requests import PendingRequests
+from console.workloads.tools.pending_requests import PendingRequests, Waits
 
 EXIT_AT = 15
 
@@ -33,11 +33,11 @@ def watch_tool(monkeypatch, downtime: ToolDowntime, *, hangs: bool) -> RequestWa
         if session.t > 30:
             raise WatchEndedError
 
-    def list_waits(_self, pid: int, now: float) -> list[float]:
+    def sample(_self, pid: int, now: float, fault_began: float) -> Waits:
         """Return how long the only connection has been waiting. The injection is at time 0."""
-        return [now if hangs and now <= EXIT_AT else 0]
+        return Waits([now if hangs and now <= EXIT_AT else 0], [])
 
-    monkeypatch.setattr(PendingRequests, "list_waits", list_waits)
+    monkeypatch.setattr(PendingRequests, "sample", sample)
     watch = HangWatch(SimpleNamespace(session=session, clock=SimpleNamespace(sleep=sleep)))
     with pytest.raises(WatchEndedError):
         asyncio.run(watch.run(fault_began=0))
