@@ -41,7 +41,7 @@ def _build_row(run: StoredRun | BegunRun) -> tuple[object, ...]:
         return run.id, run.status, "-", "-", run.place.mode, run.experiment
     return (
         run.id,
-        label_status(run.status),
+        "DRY RUN" if run.facts.get("dry") else label_status(run.status),
         run.rollback,
         f"{run.ended_wall - run.began_wall:.0f}s",
         run.mode,
@@ -68,4 +68,4 @@ def _to_data(run: StoredRun | BegunRun) -> dict[str, Any]:
 
 
 async def _list_all_runs(db: Database) -> list[StoredRun | BegunRun]:
-    return [*await list_run_summaries(db), *await started_runs.list_unfinished_runs(db)]
+    return [*await list_run_summaries(db, fact="dry"), *await started_runs.list_unfinished_runs(db)]
