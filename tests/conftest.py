@@ -115,6 +115,7 @@ def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     """Clear secrets registered by earlier tests, so that they are not redacted in this one."""
     monkeypatch.setattr(secrets, "_KNOWN_SECRETS", set())
+    monkeypatch.setattr(secrets, "_NAME_SECRETS", set())
     secrets.clear_redaction_caches()
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
+from console.util.secrets import register_names
+
 from .app_queries import MAX_ROWS, Category, Client, ServerCounters
 
 DEFAULT_USER = "root"
@@ -38,6 +40,7 @@ class AppNames:
                     executions[client] = executions.get(client, 0) + totals.executions
         executions = {client: count for client, count in executions.items() if count >= MIN_APP_REQUESTS}
         for user, database in executions:
+            register_names(user, database)
             self._names[user][database] = user
         users = {client.user for client in executions}
         clients = [Client(user, database) for user in sorted(users) for database in self._names[user]]

@@ -28,7 +28,7 @@ from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.input.secret_reference import MissingSecretError, resolve_secret
-from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_secret
+from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_names, register_secret
 
 from .login_gate import LoginGate
 from .login_history import MAX_UNANSWERED
@@ -203,8 +203,10 @@ def read_login(settings: SqlSettings) -> dict[str, Any]:
     # aiomysql encodes passwords as Latin-1, so pass each UTF-8 byte as one character.
     as_sent = password.encode(errors="surrogateescape").decode("latin-1")
     register_secret(password, as_sent)
+    user = os.environ.get(SQL_USER_VARIABLE) or settings.user
+    register_names(user)
     return {
-        "user": os.environ.get(SQL_USER_VARIABLE) or settings.user,
+        "user": user,
         "password": as_sent,
         "ssl": _build_tls(settings),
     }

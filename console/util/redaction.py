@@ -154,7 +154,7 @@ def redact_shapes(text: str) -> str:
 
     This relies on patterns alone. `secrets.py` also redacts the values that are known to be secret.
 
-    >>> redact_shapes("mysql://root:hunter2@db?password=hunter2&tls=true")
+    >>> redact_shapes("mysql://root:pw@db?password=pw&tls=true")
     'mysql://[redacted]@db?password=[redacted]&tls=true'
     >>> redact_shapes("mysql://root@db/test https://t0ken@git")
     'mysql://root@db/test https://[redacted]@git'

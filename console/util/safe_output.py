@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from .finite_number import COUNTERS_END, is_in_counter_range
-from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
+from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_names, register_redaction_cache
 
 # `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 _ESCAPE_SEQUENCES = re.compile(
@@ -185,6 +185,7 @@ def _clean_sequence(items: Iterable[Any], name: str, depth: int, max_length: int
     return cleaned_items
 
 
+_NAME_FIELDS = frozenset({"project", "service", "component", "host", "address"})
 _VALUE_KEYS = ("value", "Value")
 _NUMBER_TYPES = (int, float, bool)
 MAX_CACHED_KEYS = 100
@@ -204,6 +205,8 @@ def _clean_short_keys(keys: tuple[Any, ...], max_length: int) -> tuple[Any, ...]
 @lru_cache(maxsize=8192)
 def _clean_field(text: str, name: str, max_length: int) -> str:
     text = strip_unprintable(text)[:max_length]
+    if name in _NAME_FIELDS:
+        register_names(text)
     if name and _is_secret(name):
         replacement = _redact_named_value(name, text)
         if replacement is not None:

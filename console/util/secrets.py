@@ -1,4 +1,9 @@
-"""The registry of secrets known to this process, and their redaction from text and data."""
+"""The registry of secrets known to this process, and their redaction from text and data.
+
+A secret is redacted wherever it occurs, unless it is also one of the console's own words or part of a name in the
+cluster, such as the password `tidb`. Replacing that would corrupt names and keys, and the gaps would reveal it. Such a
+secret is redacted only where the text around it marks it as a credential.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,8 @@ import json
 import os
 import re
 from collections.abc import Callable, Mapping
-from functools import lru_cache
+from functools import cache, lru_cache
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote
 
@@ -14,8 +20,17 @@ SQL_USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - a variable name, not a password
 MIN_SECRET_LENGTH = 4  # characters; redacting shorter values would corrupt unrelated text
 _KNOWN_SECRETS: set[str] = set()
+_NAME_SECRETS: set[str] = set()  # The known secrets that are part of a name.
 _CACHE_CLEARERS: list[Callable[[], None]] = []
 _SINGLE_WORD = re.compile(r"[\w.-]+")
+_NAME = re.compile(r"[\w.-]+(?::\d+)?")  # with an optional port
+_MAY_BE_OWN_WORD = re.compile(r"[\w .:/-]{1,32}")
+_OWN_FILE_SUFFIXES = (".py", ".toml", ".yaml")
+# The text before a credential: `password=`, `--password `, `-p`, `IDENTIFIED BY '`, or the `user:` of `user:word@host`.
+_CREDENTIAL_PREFIX = (
+    r"""(?i:(?:pass(?:word|wd)?|pwd|secret|token)\\?["']? ?[=:] ?|--pass(?:word)? |identified by )\\?["']?"""
+    r"""|(?<![\w-])-p["']?|\w:(?=[^\s@]*@)"""
+)
 
 
 def register_secret(*values: str) -> None:
@@ -27,6 +42,37 @@ def register_secret(*values: str) -> None:
         if len(value) >= MIN_SECRET_LENGTH:
             _KNOWN_SECRETS.update({value, quote(value, safe=""), json.dumps(value)[1:-1]})
     clear_redaction_caches()
+
+
+def register_names(*names: str) -> None:
+    """Register the names of servers, users or databases, which no secret may then be cut out of."""
+    found = {secret for secret in _KNOWN_SECRETS for name in names if secret in name and _NAME.fullmatch(name)}
+    if not found <= _NAME_SECRETS:
+        _NAME_SECRETS.update(found)
+        clear_redaction_caches()
+
+
+@cache
+def _is_own_word(secret: str) -> bool:
+    """Return whether the console's source contains this text. It is read only once a short secret has occurred."""
+    if not _MAY_BE_OWN_WORD.fullmatch(secret):
+        return False
+    word = secret.lower().encode()
+    whole = re.compile(rb"(?<!\d)%b(?!\d)" % word if word.isdigit() else re.escape(word))
+    files = (path for path in Path(__file__).parents[1].rglob("*") if path.suffix in _OWN_FILE_SUFFIXES)
+    try:
+        return any(word in text and whole.search(text) for text in (path.read_bytes().lower() for path in files))
+    except OSError:  # The installation is being replaced. Redacting too much is the safe side.
+        return False
+
+
+def _redact_value(text: str, secret: str) -> str:
+    pattern = re.escape(secret)
+    if secret in _NAME_SECRETS or _is_own_word(secret):
+        return re.sub(rf"({_CREDENTIAL_PREFIX}){pattern}(?![\w-])", r"\1[redacted]", text)
+    if secret.isdecimal():
+        pattern = rf'(?<![\d.])(?<!":)(?<!": ){pattern}(?![\d.])'
+    return re.sub(pattern, "[redacted]", text)
 
 
 def register_redaction_cache(clear: Callable[[], None]) -> None:
@@ -80,8 +126,7 @@ def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
     if _KNOWN_SECRETS:  # longest first, because one secret may contain another
         for value in sorted(_KNOWN_SECRETS, key=len, reverse=True):
             if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
-                pattern = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
-                text = re.sub(pattern, "[redacted]", text)
+                text = _redact_value(text, value)
     return text
 
 
@@ -116,6 +161,6 @@ MAX_CACHED_LENGTH = 200  # characters; short strings such as names, addresses an
 def _redact_cached(text: str) -> str:
     from .redaction import redact_shapes  # lazy import: compiling its patterns takes several milliseconds
 
-    # Redact multi-word secrets first, while they are still intact. Redact single words last, because a password such as
-    # `secret` would otherwise remove the names that identify other secrets.
+    # Redact multi-word secrets first, while they are still intact. Redact single words last, because one could
+    # otherwise remove a name that identifies another secret.
     return redact_known_secrets(redact_shapes(redact_known_secrets(text, words=False)), words=True)

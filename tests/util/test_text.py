@@ -85,9 +85,9 @@ def test_ordinary_text_is_left_alone() -> None:
 def test_registered_secret_does_not_break_pattern_redaction(monkeypatch: pytest.MonkeyPatch) -> None:
     """Redacting "secret" first would hide the key from the pattern. The pattern alone would stop after "two"."""
     monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
-    register_secret("secret", "two words")
-    assert redact_secrets("client-secret: hunter2") == "client-[redacted]: [redacted]"
-    assert redact_secrets("password=two words") == "password=[redacted]"
+    register_secret("secret", "two otters")
+    assert redact_secrets("client-secret: hunter2") == "client-secret: [redacted]"
+    assert redact_secrets("password=two otters") == "password=[redacted]"
 
 
 def test_numeric_secret_is_redacted_only_in_strings(monkeypatch: pytest.MonkeyPatch) -> None:
