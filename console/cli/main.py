@@ -225,7 +225,7 @@ def run(arguments: list[str]) -> int:
     register_environment_secrets()
     out, err = open_standard_streams()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
-        decision = ExitDecision()
+        decision = ExitDecision(arguments)
         code = _run_and_flush(arguments, decision)
         if code and not decision.has_written_reports:
             replace_stale_reports(arguments, code)

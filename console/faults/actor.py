@@ -45,6 +45,11 @@ MAX_PLAN_DELAY_S = 2.0  # On a busy host, monitoring may be fresh only briefly.
 CONFIRM_TIMEOUT_S = 0.25  # The fault may have stalled PD. The revert loop then updates its marker later.
 _KILL_SWITCH_REFUSAL = Refusal(RefusalCode.DISARMED, "the kill switch was pressed in the meantime")
 
+NO_MARKER_API = (
+    "PD does not serve etcd's API, so the guard cannot see other users' faults, and this one could cost quorum. Allow "
+    "/v3/kv/ in PD (enable-grpc-gateway) and in any proxy before it, or pass --allow-quorum-loss to `inject`"
+)
+
 
 class Actor(LabControl):
     """Injects and reverts faults in one lab, subject to the guard.
@@ -202,7 +207,7 @@ class Actor(LabControl):
         """Mark the targets in the lab, and repeat the guard, because another console may have been first.
 
         Faults must also work while PD is down or blocks etcd's API, so a failure is only a warning. The exception is a
-        fault whose safety depends on the other users' faults, on a PD that they may have been able to mark.
+        fault whose safety depends on the other users' faults.
         So is a limit, because the revert of a stacked one would make the other permanent.
         """
         try:
@@ -215,6 +220,8 @@ class Actor(LabControl):
                 risk = "conflict with it" if is_limit else "cost quorum"
                 reason = f"failed to mark the fault in PD, so other users' faults could {risk}: {error}"
                 return TransientRefusal(RefusalCode.CANNOT_CHECK, reason)
+            if depends_on_quorum(plan.guard_input):
+                return Refusal(RefusalCode.CANNOT_CHECK, NO_MARKER_API)
             self.lab.report_wait(f"other users cannot see this fault, because it could not be marked in PD: {error}")
             await self.record_action("unmarked", ids=[marker.id for marker in plan.markers], why=str(error))
             return None

@@ -89,6 +89,7 @@ class Fault(Struct, frozen=True):
     is_pd_wide: bool = False  # injected through one member, but affects all of PD
     needs_scratch: bool = False  # available only in a scratch lab
     destroys_data: bool = False  # reverting recreates the lab
+    may_corrupt_data: bool = False  # as a side effect, so it is never chosen for the user
     ends_process: bool = False  # a target exit without a crash log is expected, not a crash
     is_hard_failure: bool = False  # stops, freezes or disconnects a process; the others are scored as gray failures
     is_shown_by_state: bool = False  # the fault has ended if its target is running and not paused

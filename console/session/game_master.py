@@ -148,7 +148,7 @@ def _is_suitable(entry: FaultEntry) -> bool:
     fault = entry.fault
     if fault.kind not in FAULTS:
         return False
-    if fault.momentary or fault.majority or fault.one_by_one:
+    if fault.momentary or fault.majority or fault.one_by_one or fault.may_corrupt_data:
         return False
     if fault.is_pd_wide or fault.is_latent or is_usually_invisible(fault.kind):
         return False  # Participants would see no symptoms.

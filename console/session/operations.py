@@ -462,6 +462,11 @@ class Operations:
             return False, "the simulated cluster and its faults stop when this console exits"
         if self.actor is None or not self.actor.live:
             return True, "no active faults"
+        if any(each.needs_monitoring for watch in self._abort_watches.values() for each in watch.conditions):
+            return (
+                False,
+                "nothing would check the abort conditions; use `chaos-console inject`, which keeps checking them",
+            )
         try:
             await self.actor.detach()
         except StorageError as error:

@@ -59,6 +59,24 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(lab_env: LabEnv, 
 
 
 @pytest.mark.thorough
+async def test_configured_abort_condition_outlasts_the_inject_command(
+    lab_env: LabEnv, shell: Shell, monkeypatch
+) -> None:
+    config = shell.home.parent / "abort.toml"
+    config.write_text('[safety]\nabort_if = ["stores < 3"]\n')
+    monkeypatch.setenv("CHAOS_CONSOLE_CONFIG", str(config))
+    assert (await shell.run("inject", "kill", "nowhere", *shell.cluster_options)).code == ExitCode.USAGE
+
+    injected = await shell.run("inject", "kill", "tikv1", "300s", *shell.cluster_options, "--json")
+    assert (injected.code, injected.data["state"]) == (ExitCode.OK, "verified")
+
+    async def is_reverted() -> bool:
+        return map_states(shell.database)[injected.data["id"]] == "reverted"
+
+    await lab_env.wait_until(is_reverted, "the abort condition", seconds=60)
+
+
+@pytest.mark.thorough
 async def test_one_shot_fault_does_not_announce_auto_revert(shell: Shell) -> None:
     injected = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
     assert injected.code == ExitCode.OK, injected.err

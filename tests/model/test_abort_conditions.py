@@ -124,11 +124,9 @@ def test_percentage_threshold_requires_baseline() -> None:
         start_watch(["throughput < 30%"], baseline_ops=None)
 
 
-def test_default_percentage_threshold_does_not_trip_without_baseline() -> None:
-    """Unlike a condition that the user asked for, a default one is accepted even if it cannot be measured."""
-    watch = start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"])
-    _, tripped = watch.check_cluster(Cluster(t=9))
-    assert tripped is None
+def test_configured_percentage_without_a_baseline_is_refused_too() -> None:
+    with pytest.raises(AbortError, match="requires baseline"):
+        start_watch([], baseline_ops=None, default_conditions=["throughput < 30%"])
 
 
 def test_condition_must_hold_continuously() -> None:
@@ -154,3 +152,19 @@ def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list
         window = values[max(0, t - hold_s) : t + 1]
         has_held = len(window) == hold_s + 1 and max(window) < 100  # one sample per second, including both ends
         assert (tripped is not None) == has_held
+
+
+@pytest.mark.parametrize(
+    ("ops", "errors", "latency_ms"),
+    [([100] + [0] * 6, 100, 6000), ([100] + [0] * 3, None, 2), ([0] * 9, None, 2), ([100] * 9, 0, 2)],
+    ids=["stall", "pause of a light workload", "idle cluster", "healthy"],
+)
+def test_stall_counts_as_errors_and_latency(ops: list[float], errors: float | None, latency_ms: float) -> None:
+    cluster = build_working_cluster(20, ops)
+    assert measure_expression("errors > 5%", cluster) == errors
+    assert measure_expression("latency > 500ms", cluster) == latency_ms
+
+
+def test_hung_connections_count_although_others_are_served() -> None:
+    cluster = Cluster(t=20, workload=Workload(intervals=(replace(build_interval(20, 90), hung=10),)))
+    assert (measure_expression("errors > 5%", cluster), measure_expression("latency > 1s", cluster)) == (10, 5)

@@ -168,7 +168,7 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
 
 def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
     names = parse_name_list(only, "scenario", _SCENARIO_NAMES)
-    return [scenario for scenario in SCENARIOS if scenario.name in names or not names]
+    return [replace(each, is_named=bool(names)) for each in SCENARIOS if each.name in names or not names]
 
 
 def _build_maintenance(text: str, args: _TestArgs) -> Scenario:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from console.cli import abort_monitor
 from console.cli.common import (
     ClusterCommand,
     CommandError,
@@ -175,9 +176,13 @@ def inject(
         reverts_own_only=True,
         detaches_if_locked=True,
     )
+    configured = map(parse_condition, options.settings.safety.abort_if)
+    needs_monitor = any(each.needs_monitoring for each in configured) and not (should_watch or dry_run)
+    if needs_monitor and not abort_monitor.is_monitor():
+        return abort_monitor.run_in_monitor()
     needs_watchdog = not dry_run and not options.sim
     with _keep_watchdog_ready(options) if needs_watchdog else nullcontext():
-        if should_watch:
+        if should_watch or needs_monitor:
             return run_async(_inject_and_watch(options, request, as_json))
         if _needs_session(options, request):
             outcome = run_async(_inject_with_session(options, request, dry_run))
@@ -371,14 +376,17 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     from console.faults.kind import finish_despite_cancel
 
     session = await start_session(options)
-    watcher = _TimelineWatcher(session, quiet=as_json)
+    watcher = _TimelineWatcher(session, quiet=as_json or options.detached)
     try:
         await _require_observed(session)
         began = session.now()
-        if conditions := [parse_condition(text) for text in request.abort_if]:
+        if conditions := [parse_condition(text) for text in (*request.abort_if, *options.settings.safety.abort_if)]:
             await session.wait_until(lambda: _can_evaluate(conditions, session.view()), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
         injection_ids = [injection.id for injection in injections]
+        if options.detached:
+            print_injections(injections, as_json)
+            abort_monitor.release_command()
         if options.speed > 1 and session.is_embedded:
             session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
         longest_s = max(injection.expires_wall - injection.began_wall for injection in session.view().injections)

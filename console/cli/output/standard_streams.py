@@ -8,7 +8,7 @@ import errno
 import io
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TextIO, cast
 
@@ -49,6 +49,7 @@ class OutputLostError(Exception):
 class ExitDecision:
     """The exit code that a command sets before printing, so that it applies even if the output cannot be written."""
 
+    arguments: Sequence[str] = ()  # The command line.
     code: int = 0
     revert_errors: tuple[str, ...] = ()  # One message per revert that was incomplete when a session closed.
     has_written_reports: bool = False  # Whether the `--junit` and `--html` files describe this run.

@@ -14,8 +14,8 @@ The supported metrics, by example::
     cpu > 80% for 10s            CPU usage of the busiest store, as a percentage of its limit
     stale > 15s                  age of the latest response from the platform and the probes
 
-All times come from the `Cluster` snapshot. A condition that cannot be measured never trips. Use `stale` to abort when
-monitoring data stops arriving.
+All times come from the `Cluster` snapshot. A request that hangs counts as failed, and its wait as latency. A condition
+that cannot be measured never trips. Use `stale` to abort when monitoring data stops arriving.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ from msgspec import Struct, field
 
 from console.model.cluster import Cluster
 from console.model.health.region_health import MoveSeries, hash_placement
-from console.model.results.measures import measure_cluster
+from console.model.results.measures import find_last_interval, measure_cluster
 from console.util.structs import replace
 
+MIN_HUNG_S = 5.0  # A shorter silence may be the pause of a light workload.
 UNITS_BY_METRIC = {
     "errors": ("%",), "throughput": ("%", "/s"), "latency": ("ms", "s"), "stores": ("",), "members": ("",),
     "leaderless": ("",), "affected": ("",), "rebalance": ("%",), "moving": ("s",), "cpu": ("%",), "stale": ("s",),
@@ -56,6 +57,11 @@ class AbortCondition(Struct, frozen=True):
     @property
     def needs_baseline(self) -> bool:
         return self.metric == "throughput" and self.unit == "%"
+
+    @property
+    def needs_monitoring(self) -> bool:
+        """Whether it applies after the console exits. `stale` is only about that console's own monitoring."""
+        return self.metric != "stale"
 
     def __str__(self) -> str:
         hold_text = f" for {self.hold_s:g}s" if self.hold_s else ""
@@ -128,18 +134,32 @@ def start_watch(
     Raises:
         AbortError: A condition is invalid, or is a throughput percentage and there is no baseline.
     """
-    requested_conditions = [parse_condition(t) for t in conditions]
-    for condition in requested_conditions:
+    parsed = tuple(dict.fromkeys(map(parse_condition, (*conditions, *default_conditions))))
+    for condition in parsed:
         if condition.needs_baseline and not baseline_ops:
             raise AbortError(f"abort condition {condition}: a percentage requires baseline throughput")
-    return AbortWatch(
-        tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), baseline_ops
-    )
+    return AbortWatch(parsed, baseline_ops)
+
+
+def _add_hung_requests(metric: str, value: float | None, cluster: Cluster) -> float | None:
+    """Count the requests that hang in `errors` and `latency`, which clients report only for finished requests."""
+    throughput = measure_cluster("throughput", cluster)
+    if metric not in ("errors", "latency") or throughput is None:
+        return value
+    intervals = cluster.workload.intervals
+    answered_at = next((each.t for each in reversed(intervals) if each.count or each.errors), cluster.t)
+    if not throughput and (silent_s := cluster.t - answered_at) >= MIN_HUNG_S:
+        return 100.0 if metric == "errors" else 1000 * silent_s
+    last = find_last_interval(cluster)
+    if last is None or not last.hung:
+        return value
+    failed = last.errors + last.hung
+    return 100 * failed / (last.count + failed) if metric == "errors" else max(value or 0.0, 1000 * MIN_HUNG_S)
 
 
 def measure_condition(condition: AbortCondition, cluster: Cluster, ops: float | None) -> float | None:
     """Return the value of the condition's metric in the condition's unit, or None if it cannot be measured."""
-    value = measure_cluster(condition.metric, cluster)
+    value = _add_hung_requests(condition.metric, measure_cluster(condition.metric, cluster), cluster)
     if value is None:
         return None
     if condition.metric == "throughput" and condition.unit == "%":

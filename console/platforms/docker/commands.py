@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Awaitable, Callable
 
 import click
 
-from console.cli.common import CommandError, Seconds, run_async
+from console.cli.common import CommandError, Seconds, load_config_file, run_async
 from console.cli.options.scratch import (
     LabArgs,
     build_progress_printer,
@@ -18,6 +19,7 @@ from console.cli.options.scratch import (
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
+from console.monitor.observe.instance_facts import DATA_LABEL
 from console.session.crash_recovery.offline_revert import close_removed_lab, revert_labs
 from console.storage import StorageError
 from console.util.safe_output import clean_line
@@ -98,6 +100,10 @@ async def _request_engine[T](send_request: Callable[[Engine], Awaitable[T]]) -> 
 @click.option("--volumes", is_flag=True, help="Also remove data. Scratch lab data is always removed.")
 def down(project: str | None, volumes: bool) -> int:
     """Revert active faults, then stop and remove the lab."""
+    if load_config_file().safety.read_only:
+        raise CommandError(
+            "READ_ONLY: cannot remove a lab: safety.read_only is set in the config file", ExitCode.REFUSED
+        )
     may_be_scratch = project is None or NAME_PATTERN.fullmatch(project) is not None
     if may_be_scratch and run_async(remove_scratch_labs(project)):
         return ExitCode.OK
@@ -106,6 +112,8 @@ def down(project: str | None, volumes: bool) -> int:
 
 async def _remove_lab(project: str, volumes: bool) -> int:
     await _request_engine(lambda engine: engine.read_version())
+    if project != DEFAULT_PROJECT:
+        await _require_own_project(project, volumes)
     await _revert_all(project)
 
     profile_options = build_profile_options(COMPOSE_PROFILES)  # Compose skips unlisted profiles
@@ -127,6 +135,23 @@ async def _remove_lab(project: str, volumes: bool) -> int:
             exit_code or ExitCode.NOT_RUN,
         )
     return exit_code
+
+
+async def _require_own_project(project: str, volumes: bool) -> None:
+    """Refuse a project that `up` did not start, because Compose matches services and volumes only by name."""
+    rows = await _request_engine(lambda engine: list_project_containers(engine, project))
+    name = clean_line(project, 80)
+    if rows and not any(DATA_LABEL in (row.get("Labels") or {}) for row in rows):
+        reason = (
+            f"project {name} was not started by `chaos-console up`; remove it with the Compose file that created it"
+        )
+        raise CommandError(f"NOT_ALLOWED: {reason}", ExitCode.REFUSED)
+    if volumes and not rows and (names := await _request_engine(lambda engine: engine.list_volumes(project))):
+        command = clean_line(shlex.join(["docker", "volume", "rm", *names]))
+        reason = (
+            f"project {name} has no containers that show whose volumes these are; if they are yours, run `{command}`"
+        )
+        raise CommandError(f"NOT_ALLOWED: {reason}", ExitCode.REFUSED)
 
 
 async def _list_remaining_containers(project: str) -> list[str]:

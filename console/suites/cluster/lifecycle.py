@@ -29,7 +29,7 @@ from console.util.data_folder import claim_path, make_private_folder
 from console.util.structs import replace
 
 from .document import add_report
-from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test, require_scenario
+from .plan import PlannedScenario, UnknownLocationError, list_reach_warnings, plan_test
 from .results import REPORTS_FOLDER, ClusterReport, ScenarioResult
 from .rows import build_row
 from .scenarios import Scenario
@@ -114,7 +114,6 @@ async def prepare_test(
 
     Args:
         change: What the user reports having changed since an earlier test.
-        shell: If it names scenarios, each of them must run.
     """
     watch = ClusterWatch(harness, rto_s)
     if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):
@@ -128,8 +127,6 @@ async def prepare_test(
         raise TrialError(str(error), ExitCode.REFUSED) from error
     except PlatformError as error:
         raise TrialError(str(error), ExitCode.UNREACHABLE) from error
-    if shell.only:
-        plan = [require_scenario(each) for each in plan]
     address = harness.settings.sql.address
     servers = await list_servers(harness)
     proxy = await read_proxy(harness)

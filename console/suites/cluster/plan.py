@@ -181,6 +181,9 @@ async def _plan_scenario(
     if not targets:
         return _skip(scenario, Skip.NOT_APPLICABLE, ABSENCE_BY_SCOPE[scenario.scope])
 
+    may_corrupt = any(each.kind == scenario.kind and each.may_corrupt_data for each in harness.actor.faults)
+    if may_corrupt and not scenario.is_named:
+        return _skip(scenario, Skip.NOT_APPLICABLE, "it can corrupt data on this platform, so it runs only with --only")
     # The cluster must survive the loss of any target, not just the one that the test would pick.
     groups = _split_restart(scenario, targets)
     if failure := await _find_design_failure(harness, scenario, groups, quorums, duration_s):
@@ -286,14 +289,7 @@ def _decide(
 
 def _skip(scenario: Scenario, skip: Skip, reason: str, next_step: str = "") -> PlannedScenario:
     explanation = f"Not {'applicable' if skip is Skip.NOT_APPLICABLE else 'run'}: {reason}."
+    if scenario.is_named and skip is Skip.NOT_APPLICABLE:
+        skip, next_step = Skip.UNAVAILABLE, UNNAME_STEP
     result = ScenarioResult(name=scenario.name, checks=(check_not_run(explanation, next_step),), skip=skip)
     return PlannedScenario(scenario, None, result)
-
-
-def require_scenario(planned: PlannedScenario) -> PlannedScenario:
-    """Return the plan of a scenario that the user named, which the test cannot pass without."""
-    result = planned.result
-    if result is None or result.skip is not Skip.NOT_APPLICABLE:
-        return planned
-    checks = (check_not_run(result.reason, UNNAME_STEP),)
-    return replace(planned, result=replace(result, skip=Skip.UNAVAILABLE, checks=checks))

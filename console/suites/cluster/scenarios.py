@@ -47,6 +47,7 @@ class Scenario(Struct, frozen=True):
     domains: tuple[Domain, ...] = ()  # The hosts or sites of one level. By default, all hosts or zones.
     excluded: frozenset[str] = frozenset()  # The titles of those that must not be the target.
     command: LoadCommand | None = None  # Runs instead of a fault.
+    is_named: bool = False  # The user named it, so the test cannot pass without it.
 
     @property
     def command_id(self) -> str:

@@ -271,7 +271,7 @@ async def test_only_a_missing_api_is_a_warning(injector: Injector, status: int, 
     assert (bool(check.errors), bool(check.notes)) == (is_error, not is_error)
 
 
-@pytest.mark.parametrize("status", [503, PROXY_FORBIDS])
+@pytest.mark.parametrize("status", [503, PROXY_FORBIDS, 404])
 async def test_voter_is_not_taken_away_without_a_marker(injector: Injector, status: int) -> None:
     with mock.patch(
         "console.faults.other_users.markers._request_etcd", side_effect=PlatformError("unavailable", status)

@@ -10,6 +10,7 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
+from console.faults.actor import Actor
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
 from console.model.checks import CheckStatus
@@ -18,16 +19,18 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
+from console.model.results.checklist import Skip
 from console.model.servers.election_settings import RaftSettings
 from console.model.session.session_api import RefusedError
 from console.session.clients.check_controller import CheckController
 from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
-from console.suites.cluster.plan import plan_test
+from console.suites.cluster.plan import PlannedScenario, plan_test
 from console.suites.cluster.results import ClusterReport
 from console.suites.cluster.rows import build_row
 from console.suites.cluster.scenarios import SCENARIOS
 from console.suites.cluster.series import run_scenarios
+from console.util.structs import replace
 from console.workloads.consistency.coverage import FaultCoverage
 
 from .builders import judge_report
@@ -314,3 +317,17 @@ def test_repeats_stay_in_one_zone_and_must_all_run() -> None:
     report = run_test("zone-kill", repeats=3, on_step=interrupt_third_run, zones=3)
     assert len({run.location for run in report.runs}) == 1
     assert [run.reason for run in report.scenarios] == ["Only 2 of its 3 runs started."]
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_fault_that_can_corrupt_data_runs_only_if_it_is_named(monkeypatch, is_named: bool) -> None:
+    faults = Actor.faults.fget
+    monkeypatch.setattr(Actor, "faults", property(lambda a: [replace(e, may_corrupt_data=True) for e in faults(a)]))
+
+    async def plan() -> PlannedScenario:
+        async with open_virtual_session(seed=1) as session:
+            await asyncio.sleep(15)
+            return (await plan_test(RunHarness(session, Path()), [replace(SCENARIOS[0], is_named=is_named)], 120))[0]
+
+    result = run_in_virtual_time(plan()).result
+    assert (result and result.skip) == (None if is_named else Skip.NOT_APPLICABLE)

@@ -110,6 +110,12 @@ class Engine:
             # Reading `Id` here makes a row without one fail as an invalid response.
             return [{"Id": row["Id"], **row} for row in await read_json(response)]
 
+    async def list_volumes(self, project: str) -> list[str]:
+        """List the names of a Compose project's volumes."""
+        query = {"filters": json.dumps({"label": [f"com.docker.compose.project={project}"]})}
+        async with self._transport.request("list volumes", "GET", "/volumes", query) as response:
+            return sorted(str(row["Name"]) for row in (await read_json(response))["Volumes"] or ())
+
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
         """Return `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
         return await self._transport.read_object(

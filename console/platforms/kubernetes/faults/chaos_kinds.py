@@ -375,7 +375,7 @@ class PodDiskSlow(_DiskFault):
     """Delays every I/O call on the data volume. The delay is inversely proportional to the requested write rate."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultType.DISK_SLOW].with_mechanism(
+    spec = replace(FAULTS[FaultType.DISK_SLOW], may_corrupt_data=True).with_mechanism(
         "Chaos Mesh I/O latency on the data volume",
         about="Delays data volume I/O; a lower rate means a longer delay. " + _DATA_WARNING,
     )
@@ -389,7 +389,7 @@ class PodDiskHang(_DiskFault):
     """Blocks every sync on the data volume for the duration of the fault."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultType.DISK_HANG].with_mechanism(
+    spec = replace(FAULTS[FaultType.DISK_HANG], may_corrupt_data=True).with_mechanism(
         "Chaos Mesh I/O latency on each fsync of the data volume",
         about=(
             "Blocks writes to the data volume. If the store exits, the kubelet restarts it, which ends the "
@@ -411,6 +411,7 @@ class PodDiskFull(_DiskFault):
             signs="the process crashes at its first write; the kubelet restarts it, and that ends the fault",
             about="A failed write crashes it; no fill file is used. " + _DATA_WARNING,
         ),
+        may_corrupt_data=True,
         removes_target=True,
     )
 
