@@ -97,11 +97,16 @@ class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):
     timeout: float | None = None  # timeout for the complete response, in seconds
     silence: float | None = None  # timeout between chunks of the response, in seconds
 
+    @property
+    def enables_model(self) -> bool:
+        """Whether this table counts as consent to use the model. A copy of the defaults does not."""
+        return self.auto == "model" or bool(self.base_url) or self.model != DiagnoseSettings().model
+
 
 class AdvisorSettings(msgspec.Struct, forbid_unknown_fields=True):
     """The `[advisor]` table: the advisor's budget and the source of its responses."""
 
-    budget: float = 1.0  # daily model budget in USD; the rules take over when it is spent
+    budget: float = 1.0  # daily budget in USD for all model requests; the rules take over when it is spent
     recorded: str | None = None  # path of a file with recorded responses to use instead of the model
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import shutil
 import sys
 import textwrap
@@ -235,7 +234,6 @@ def demo(
 
     options = replace(options, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
-    _enable_model_diagnosis(options)
 
     def build_play_options(say: Callable[[Chapter, str], None]) -> PlayOptions:
         from console.demo.stage import PlayOptions
@@ -253,15 +251,6 @@ def _has_real_application(options: Options) -> bool:
     if application is None:
         return False
     return not application.is_simulated or bool(application.verify)
-
-
-def _enable_model_diagnosis(options: Options) -> None:
-    """Show Claude's diagnosis if there is an API key. A local model is not used because it could take minutes."""
-    from console.monitor.diagnose.llm.model_client import build_model_settings
-
-    model = build_model_settings(options.settings.diagnose)
-    if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":
-        options.settings.diagnose.auto = "model"
 
 
 def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
@@ -323,7 +312,7 @@ def _play_simulated(
 
     finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, running in virtual time")
-    if os.environ.get("ANTHROPIC_API_KEY"):
+    if options.settings.diagnose.auto == "model":
         click.echo("using rule-based diagnosis; the model is used only in the UI or on a lab", err=True)
     printer = _LinePrinter()
     for _, chapter, line in finished_demo.lines:

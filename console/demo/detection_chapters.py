@@ -155,14 +155,14 @@ class DetectionChapters:
     async def _wait_for_diagnosis(self) -> DiagnosisRun | None:
         """Start a diagnosis if there is none, and wait for it. Repeat it once if it is outdated."""
         if self._session.diagnoser.run is None:
-            self._stage.print_line(self._session.diagnose())
+            self._stage.print_line(self._session.diagnose(is_automatic=True))
         await self._stage.wait_until(
             lambda: self._session.diagnoser.run is not None and not self._session.diagnoser.streaming,
             DIAGNOSIS_TIMEOUT_S,
         )
         run = self._session.diagnoser.run
         if run is not None and self._is_outdated(run):
-            self._session.diagnose(run.incident)
+            self._session.diagnose(run.incident, is_automatic=True)
             await self._stage.wait_until(lambda: not self._session.diagnoser.streaming, DIAGNOSIS_TIMEOUT_S)
             run = self._session.diagnoser.run
         return run

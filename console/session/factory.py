@@ -104,6 +104,7 @@ async def open_on_lab(
         monitors_sql=not options.own,
         home=options.home,
         should_retry_login=options.should_retry_login,
+        follows_incidents=options.follows_incidents,
         load_command=options.load_command,
         closers=(*closers, db.close),
     )
@@ -214,6 +215,7 @@ async def _open_pd_only(options: Options) -> Session:
         is_short=options.is_short,
         home=options.home,
         should_retry_login=options.should_retry_login,
+        follows_incidents=options.follows_incidents,
     )
     return _build_with_application(resources, options)
 

@@ -13,7 +13,7 @@ from console.model.fault import Revert
 from console.model.injections.fault_record import list_injected_since
 from console.model.observation import Observation
 from console.model.servers.election_settings import RaftSettings
-from console.model.session.session_api import AdvisorApi, Demo, SessionApi
+from console.model.session.session_api import AdvisorApi, Demo, ModelConsent, SessionApi
 from console.model.session.session_events import Noted
 from console.model.view import Chapter, ComponentDetails, View
 from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
@@ -284,11 +284,15 @@ class Session(SessionParts):
         """Add a user action to the timeline without writing it to the audit log."""
         self.emit(Noted(self.now(), "operator", text, "act"))
 
-    def diagnose(self, incident: str = "") -> str:
-        """Start a diagnosis with the model if one is configured, or else with the rules. Return a one-line reply."""
+    @property
+    def model_consent(self) -> ModelConsent:
+        return self.policy.gate
+
+    def diagnose(self, incident: str = "", *, is_automatic: bool = False) -> str:
+        """Start a diagnosis with the model if it is enabled, or else with the rules. Return a one-line reply."""
         if self._are_incidents_hidden:
             return "diagnosis hidden until you answer (:answer KIND COMPONENT)"
-        return self.policy.diagnose_now(incident)
+        return self.policy.diagnose_now(incident, is_automatic=is_automatic)
 
     def cancel_diagnosis(self) -> bool:
         return self.diagnoser.cancel()

@@ -43,6 +43,7 @@ class Options(Struct, frozen=True):
     is_application_default: bool = False  # the app comes from the settings, so skip it if it cannot be used
     load_command: str = ""  # value of `--load`; may contain a password
     should_retry_login: bool = False  # repeat a SQL login that was rejected in an earlier run
+    follows_incidents: bool = True  # if False, incidents are diagnosed only on request, despite `diagnose.auto`
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
 

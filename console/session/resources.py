@@ -71,6 +71,7 @@ class SessionResources:
     monitors_sql: bool = True  # False in tests, where more connections would change the proxy's balancing
     home: Path = field(default_factory=get_state_dir)
     should_retry_login: bool = False
+    follows_incidents: bool = True  # if False, incidents are diagnosed only on request, despite `diagnose.auto`
     is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[BuiltinLoadState]] = start_load_process

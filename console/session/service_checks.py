@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from console.model.session.listed_rows import ServiceState, ServiceStatus
-from console.monitor.diagnose.llm.model_client import build_model_settings
+from console.session.diagnosis.model_gate import ModelGate
 from console.settings import Settings
 from console.util.data_folder import refuse_link
 from console.util.http.web_api import ApiError, call_api
@@ -36,7 +36,7 @@ _SMTP_PORT = 25
 _SETUP_HINTS = {
     **dict.fromkeys(("Discord", "PagerDuty", "Slack", "e-mail"), "add a route under [[alerts]]"),
     "GitHub": "set repository under [github]",
-    "Anthropic": "export ANTHROPIC_API_KEY",
+    "Anthropic": "export ANTHROPIC_API_KEY, and set model under [diagnose]",
     "local model": "see docs/reference/advisor.md",
 }
 
@@ -74,7 +74,8 @@ class ServiceChecks:
         uses_discord = settings.discord.application or _has_route(routes, "discord:", "https://discord.com/")
         uses_slack = settings.slack.secret or _has_route(routes, "slack:", "https://hooks.slack.com/")
         uses_github = settings.github.repository or settings.github.secret
-        model = build_model_settings(settings.diagnose, self._environ)
+        gate = ModelGate(settings, self._home, self._environ)
+        model = gate.model
         model_service = "local model" if model.is_local else "Anthropic"
         vault = services.vault or self._environ.get("VAULT_ADDR", "")
         return [
@@ -88,7 +89,7 @@ class ServiceChecks:
             _build_optional_service("Slack", SLACK_URL, is_used=bool(uses_slack)),
             _CheckedService("e-mail", _find_mail_server(routes)),
             _build_optional_service("GitHub", f"{settings.github.api}/", is_used=bool(uses_github)),
-            _build_optional_service(model_service, model.base_url, is_used=model.is_available),
+            _build_optional_service(model_service, model.base_url, is_used=not gate.refusal),
         ]
 
     def _build_local_service(self, name: str, configured: str, port: int, path: str) -> _CheckedService:

@@ -127,15 +127,15 @@ def build_session(resources: SessionResources) -> Session:
     recording = resources.recording
     prompts_subfolder = recording.path.stem if recording is not None else UNRECORDED_FOLDER
     policy = DiagnosisPolicy(
-        resources.settings.diagnose,
+        resources.settings,
         pipeline,
         diagnoser,
         inspector.inspect_component,
         prompts=get_state_dir() / PROMPTS_FOLDER / prompts_subfolder,
         run_tool=tools.run_tool,
         fetch_earlier_tickets=ticket_writer.describe_earlier_tickets,
-        audit=actor.record_action if actor is not None else None,
         fetch_changes=repositories.list_changes_before,
+        follows_incidents=resources.follows_incidents,
     )
     deciding_tests = DecidingTests(
         pipeline, sources.directory, inspector.inspect_component, changes.note_change, tasks.start

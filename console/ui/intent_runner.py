@@ -334,7 +334,21 @@ class IntentRunner:
 
     def diagnose(self, incident: str = "") -> None:
         """Request a diagnosis now."""
-        self._app.show_notice(NOT_CONNECTED if self.session is None else self.session.diagnose(incident), "info")
+        if (session := self.session) is None:
+            self._app.show_notice(NOT_CONNECTED, "info")
+        else:
+            self.ask_for_consent(lambda: self._app.show_notice(session.diagnose(incident), "info"))
+
+    def ask_for_consent(self, proceed: Callable[[], None]) -> None:
+        """Call `proceed`, after asking whether the model may be used if the user has not decided yet."""
+        consent = None if self.session is None else self.session.model_consent
+        if consent is None or not consent.question:
+            proceed()
+            return
+
+        from console.ui.overlays.model_consent import ModelConsentDialog
+
+        self._start_worker(self._get_host().open_overlay(ModelConsentDialog(consent, proceed)), "model consent")
 
     def run_deciding_test(self) -> None:
         """Run the read-only test that distinguishes two hypotheses, and show its result as a notice."""

@@ -112,7 +112,8 @@ class DemoSession:
         )
         return SimpleNamespace(run=run if self.injected else None, streaming=False, find_run=lambda _: run)
 
-    def diagnose(self) -> str:
+    def diagnose(self, *, is_automatic: bool) -> str:
+        assert is_automatic
         return "asked"
 
     def view(self) -> View:

@@ -15,7 +15,7 @@ import pytest
 from console.model.session.listed_rows import ServiceState, ServiceStatus
 from console.session import service_checks
 from console.session.service_checks import ServiceChecks
-from console.settings import AlertRoute, DiscordSettings, GitHubSettings, ServiceSettings, Settings
+from console.settings import AlertRoute, DiagnoseSettings, DiscordSettings, GitHubSettings, ServiceSettings, Settings
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 
@@ -49,6 +49,7 @@ async def test_configured_services_are_checked(tmp_path: Path) -> None:
             services=ServiceSettings(prometheus=up, grafana=down, loki="http://127.0.0.1:1"),
             discord=DiscordSettings("1", "a" * 64, "2", api=up),
             github=GitHubSettings("ann/shop", api=down),
+            diagnose=DiagnoseSettings(model="haiku"),
             alerts=[AlertRoute("board", "env:MAIL"), AlertRoute("gone", "env:NOWHERE")],  # NOWHERE is unset.
         )
         services = await check_services(settings, tmp_path, MAIL=mail, ANTHROPIC_API_KEY="k", ANTHROPIC_BASE_URL=up)

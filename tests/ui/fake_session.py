@@ -364,6 +364,8 @@ class FakeSession:
     def trials(self) -> FakeTrials:
         return FakeTrials(self)
 
+    model_consent: Any = None
+
     def advisor(self) -> FakeAdvisor:
         return FakeAdvisor(self)
 

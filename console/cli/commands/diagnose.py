@@ -18,6 +18,7 @@ from console.cli.common import (
     run_async,
     run_session,
 )
+from console.cli.model_consent import ask_for_consent
 from console.cli.observation import check_answered, wait_for_sql_verdict, wait_until_evaluated, wait_until_observed
 from console.cli.options.option_groups import ClusterArgs
 from console.model.clients.impact_summary import ImpactSummary
@@ -29,6 +30,7 @@ from console.model.view import View
 from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.fault_times import FaultIndex, list_fault_times
+from console.util.structs import replace
 
 if TYPE_CHECKING:
     from console.monitor.diagnose.pipeline import DiagnosedIncident
@@ -50,11 +52,12 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
     """Watch for an incident and diagnose it. Exit 0: no incident, 1: incident found.
 
     INCIDENT is an ID from `incidents` or a component name (default: the newest open incident).
-    The rule-based diagnosis comes first, then the model's if one is configured. If the model fails, the first applies.
+    The rule-based diagnosis comes first, then the model's if it is enabled. If the model fails, the first applies.
     """
     if last_request:
         return _print_last_request()
     options = build_options(cluster_args, read_only=True, brief=True)
+    ask_for_consent(options.settings)
     result = run_async(_diagnose_incident(options, incident, seconds, as_json=as_json))
     if result is None:
         if as_json:
@@ -101,7 +104,7 @@ async def _diagnose_incident(
 
     If a model is used, the rule-based diagnosis is printed while waiting for it.
     """
-    options.settings.diagnose.auto = "off"  # Keep other incidents from interrupting this diagnosis.
+    options = replace(options, follows_incidents=False)  # Keep other incidents from interrupting this diagnosis.
     async with run_session(options, "diagnosis finished") as session:
         await wait_until_observed(session)
         await wait_for_sql_verdict(session)

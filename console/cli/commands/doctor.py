@@ -16,7 +16,7 @@ from console.faults.platform import DoctorCheck, find_platform
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
-from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
+from console.session.diagnosis.model_gate import ModelGate
 from console.session.history.data_usage import check_data_usage
 from console.session.history.retention import RECORD_FOLDER
 from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
@@ -168,10 +168,11 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
 
 def _check_model() -> DoctorCheck:
     try:
-        model = build_model_settings(load_settings().diagnose)
+        gate = ModelGate(load_settings())
     except SettingsError:
         return DoctorCheck("model", None, "unknown until the config file loads")
-    if not model.is_available:
-        return DoctorCheck("model", None, f"using rule-based diagnosis: {NO_MODEL_REASON}")
+    if refusal := gate.refusal:
+        return DoctorCheck("model", None, f"using rule-based diagnosis: {refusal}")
+    model = gate.model
     key = "no Anthropic API key is sent" if model.is_local else "API key found in the environment"
     return DoctorCheck("model", None, clean_line(f"{model.model} at {model.base_url}; {key}"))

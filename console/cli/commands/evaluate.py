@@ -16,9 +16,10 @@ from console.cli.output.help_text import WholeNumber
 from console.model.exit_codes import ExitCode
 from console.model.fault_types import FAULTS
 from console.model.observation import LAB
-from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
+from console.monitor.diagnose.llm.model_client import ModelClient, RequestRefusedError
 from console.monitor.observe.record import RecordError, read_record
 from console.monitor.observe.record_truth import list_injections
+from console.session.diagnosis.model_gate import ModelGate
 from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import Scenario, load_scenarios
@@ -173,20 +174,23 @@ def _print_progress(done: int, total: int, flight: FlightResult) -> None:
         click.echo(f"  {done} of {total} runs; last {flight.case.title}", err=True)
 
 
-def _require_model() -> ModelSettings:
-    model = build_model_settings(load_config_file().diagnose)
-    if not model.is_available:
-        raise CommandError(f"the model is unavailable: {NO_MODEL_REASON}", ExitCode.UNREACHABLE)
-    return model
+def _require_model() -> ModelClient:
+    gate = ModelGate(load_config_file(), is_requested=True)
+    if refusal := gate.refusal:
+        raise CommandError(f"the model is unavailable: {refusal}", ExitCode.UNREACHABLE)
+    return gate.create_client()
 
 
-def _add_model_diagnoses(result: EvalResult, flights: list[FlightResult], model: ModelSettings) -> None:
+def _add_model_diagnoses(result: EvalResult, flights: list[FlightResult], model: ModelClient) -> None:
     from console.sim.evaluate import model_diagnosis
     from console.sim.evaluate.score import score_flight, summarize_flights
 
-    diagnosed_flights, usage = run_async(
-        model_diagnosis.diagnose_flights(flights, model, FAULTS, lambda line: click.echo(line, err=True))
-    )
+    try:
+        diagnosed_flights, usage = run_async(
+            model_diagnosis.diagnose_flights(flights, model, FAULTS, lambda line: click.echo(line, err=True))
+        )
+    except RequestRefusedError as error:
+        raise CommandError(str(error), ExitCode.REFUSED) from error
     rows = [score_flight(flight, model_diagnosis.MODEL_MODE) for flight in diagnosed_flights]
     result["modes"][model_diagnosis.MODEL_MODE] = summarize_flights(rows)
     result["flights"] += [{"mode": model_diagnosis.MODEL_MODE, **to_builtins(row)} for row in rows]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from pathlib import Path
 
@@ -13,9 +13,10 @@ from console.model.incidents.diagnosis import Advice, AttachedFile, DiagnosisSta
 from console.monitor.diagnose.llm.message import TokenUsage
 from console.monitor.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
 from console.monitor.diagnose.llm.prompt import Looker
+from console.session.diagnosis.model_gate import ModelGate
 from console.settings import Settings
 from console.storage import Database, StorageError
-from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
+from console.storage.advice import Turn, add_advice, list_turns
 from console.util.formatting import find_nearest
 from console.util.input.text_file import has_file
 from console.util.safe_output import clean_line
@@ -63,18 +64,9 @@ class Conversations:
         except StorageError as error:
             LOG.warning("failed to save an advisor answer: %s", error)
 
-    async def get_spent_usd(self) -> float:
-        """Return today's model cost in USD, falling back to this process's cost if the database is unavailable."""
-        if self._db is not None:
-            try:
-                return await read_cost_today(self._db, time.time())
-            except StorageError:
-                pass
-        return sum(t.usd for t in self._turns)
-
 
 def calculate_price(advice: Advice) -> float:
-    """Return an answer's cost in USD. Unknown models are charged the highest price, to protect the budget."""
+    """Return an answer's cost in USD. Unknown models are charged the highest price."""
     if advice.cost_usd is not None:
         return advice.cost_usd
     return estimate_cost(advice.author, TokenUsage(advice.tokens_in, advice.tokens_out), HIGHEST_PRICE) or 0.0
@@ -104,7 +96,7 @@ class Advisor:
 
     Args:
         run_tool: Runs the tools that the model calls.
-        audit: Records each model request.
+        home: The data directory that holds the model's consent and costs, if it is not the user's.
         remote: Whether questions come from another machine. If so, local files and models are not used.
     """
 
@@ -114,15 +106,16 @@ class Advisor:
         settings: Settings,
         conversations: Conversations,
         run_tool: Looker | None = None,
-        audit: Callable[..., Awaitable[None]] | None = None,
         *,
+        home: Path | None = None,
         remote: bool = False,
     ) -> None:
         self._is_remote = remote
         self._sources = sources
         self._settings = settings.advisor
         self._conversations = conversations
-        self._model = ModelAuthor(settings.diagnose, run_tool, audit)
+        self._gate = ModelGate(settings, home)
+        self._model = ModelAuthor(self._gate, run_tool)
 
     async def ask(
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
@@ -157,7 +150,7 @@ class Advisor:
             async with aclosing(stream):
                 async for answer in stream:
                     yield answer
-        finally:  # a canceled answer still has a cost
+        finally:  # a canceled answer is saved too
             await self._conversations.save_answer(answer)
 
     async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
@@ -202,9 +195,8 @@ class Advisor:
             return recorded.play_recording(Path(self._settings.recorded), by_rules)
         if not self._model.settings.is_available:
             return _yield_only(by_rules)
-        if not self._model.settings.is_free and await self._conversations.get_spent_usd() >= self._settings.budget:
-            note = f"rule-based answer: the daily budget of {self._settings.budget:g} USD is exhausted"
-            return _yield_only(replace(by_rules, note=note))
+        if refusal := self._gate.refusal:
+            return _yield_only(replace(by_rules, note=f"{by_rules.note}; {refusal}"))
 
         if not mode.section:
             facts_by_section = await rule_answer.gather_facts(mode, request, for_model=True)

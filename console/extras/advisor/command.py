@@ -25,6 +25,7 @@ from console.cli.common import (
     run_async,
     start_session,
 )
+from console.cli.model_consent import ask_for_consent
 from console.cli.observation import wait_until_observed
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
@@ -39,7 +40,7 @@ from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, AttachedFile
 from console.model.results.measures import measure_stores_p99_ms
 from console.model.session.session_api import AdvisorApi
 from console.model.view import View
-from console.monitor.diagnose.llm.model_client import build_model_settings
+from console.session.diagnosis.model_gate import ModelGate
 from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import StorageError
@@ -93,8 +94,8 @@ def ask(
 ) -> int:
     """Ask about the cluster, a ticket, a fault or the manual.
 
-    Cluster and history questions get rule-based answers; others get the top three manual sections. With
-    ANTHROPIC_API_KEY or a local server, a model answers from the same facts. Commands are suggested, never run.
+    Cluster and history questions get rule-based answers; others get the top three manual sections. If you
+    enable Claude or a local model, it answers from the same facts. Commands are suggested, never run.
 
     \b
     Examples:
@@ -123,6 +124,8 @@ def ask(
     options = build_options(cluster_args, read_only=True, record=False)
     if recorded is not None:
         options.settings.advisor.recorded = recorded
+    if not options.settings.advisor.recorded:
+        ask_for_consent(options.settings)
     write: Callable[[str], None] = _discard_piece if as_json else _write_piece
     answer = run_async(_stream_answer(options, AskRequest(question, mode, ticket), write))
 
@@ -189,7 +192,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
     """
     offline_reason = ""
     is_cluster_named = options.sim is not None or any((options.project, options.pd, options.address))
-    has_model = build_model_settings(options.settings.diagnose).is_available
+    has_model = not ModelGate(options.settings).refusal
     if is_cluster_named or has_model or is_cluster_needed(question, mode):
         try:
             session = await start_session(options)

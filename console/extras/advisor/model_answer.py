@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from secrets import token_hex
 from typing import Any
@@ -20,9 +20,9 @@ from console.monitor.diagnose.llm.message import (
     TokenUsage,
     ToolCall,
 )
-from console.monitor.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
+from console.monitor.diagnose.llm.model_client import estimate_cost
 from console.monitor.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
-from console.settings import DiagnoseSettings
+from console.session.diagnosis.model_gate import ModelGate
 from console.storage.advice import Turn
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_block, clean_line
@@ -159,17 +159,12 @@ def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns:
 
 
 class ModelAuthor:
-    """Writes answers with a model. `run_tool` runs the model's tool calls, and `audit` records each request."""
+    """Writes answers with a model. `run_tool` runs the model's tool calls."""
 
-    def __init__(
-        self,
-        settings: DiagnoseSettings,
-        run_tool: Looker | None = None,
-        audit: Callable[..., Awaitable[None]] | None = None,
-    ) -> None:
-        self.settings = build_model_settings(settings)
+    def __init__(self, gate: ModelGate, run_tool: Looker | None = None) -> None:
+        self.settings = gate.model
+        self._gate = gate
         self._run_tool = run_tool
-        self._audit = audit
 
     async def write_answer(
         self,
@@ -186,8 +181,7 @@ class ModelAuthor:
         request_body, fence = build_request_body(
             model, mode, request, facts, earlier_turns=earlier_turns, looks=max_tool_calls
         )
-        if self._audit is not None:
-            await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
+        subject = {"advice": mode.name, "question": by_rules.question}
 
         answer = replace(
             by_rules, author=model, status=DiagnosisStatus.STREAMING, text="", sources=(), proposals=(), note=""
@@ -196,11 +190,11 @@ class ModelAuthor:
         estimated_tokens_in = int(measure_size(str(request_body)) / CHARS_PER_TOKEN)
         yield answer
 
-        client = ModelClient(self.settings)
+        client = self._gate.create_client()
         tool_output = ""
         try:
             async with aclosing(
-                client.stream_conversation(request_body, fence, self._run_tool if max_tool_calls else None)
+                client.stream_conversation(request_body, fence, subject, self._run_tool if max_tool_calls else None)
             ) as stream:
                 async for chunk in stream:
                     if isinstance(chunk, Message):

@@ -142,7 +142,12 @@ class AdviceScreen(ConsoleScreen):
     def ask_question(self, question: str) -> None:
         """Ask a new question, canceling any answer that is still streaming."""
         self.question = question
-        work = partial(self._stream_answer, question)  # avoids a never-awaited coroutine if canceled before it starts
+        self.console.operator.ask_for_consent(self._start_answer)
+
+    def _start_answer(self) -> None:
+        if self.is_removed:
+            return
+        work = partial(self._stream_answer, self.question)  # avoids a never-awaited coroutine if canceled early
         self._answer_worker = self.run_worker(work, name="ask", group="ask", exclusive=True)
 
     async def _stream_answer(self, question: str) -> None:

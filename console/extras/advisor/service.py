@@ -12,7 +12,7 @@ from console.monitor.diagnose.llm.prompt import Looker
 from console.session.history.run_reports import Reports
 from console.session.history.text_search import TextSearch
 from console.session.history.tickets import Tickets
-from console.settings import Settings, get_state_dir
+from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database
 from console.util.structs import replace
 
@@ -65,9 +65,8 @@ def build_advisor(
         invitation=resources.settings.discord.invitation_url,
         document_folder=None if remote or exam else get_state_dir(),
     )
-    audit = resources.actor.record_action if resources.actor is not None else None
     conversations = Conversations(None if remote else resources.db, lab)
-    return Advisor(ground, resources.settings, conversations, look, audit, remote=remote)
+    return Advisor(ground, resources.settings, conversations, look, remote=remote)
 
 
 def build_record_advisor(record_session: SessionApi) -> Advisor:
@@ -78,7 +77,11 @@ def build_record_advisor(record_session: SessionApi) -> Advisor:
         record_session.lookups.reports,
         record_session.lookups.search,
     )
-    return Advisor(ground, Settings(), Conversations(None, ""))
+    try:
+        settings = load_settings()
+    except SettingsError:  # The chosen server and budget are unknown, so only the rules answer.
+        return Advisor(ground, Settings(), Conversations(None, ""), remote=True)
+    return Advisor(ground, settings, Conversations(None, ""))
 
 
 def build_offline_advisor(db: Database, settings: Settings, no_cluster: str) -> Advisor:

@@ -21,8 +21,9 @@ import msgspec
 from console.model.fault_types import FAULTS
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
-from console.storage.advice import count_days_above, count_model_answers, read_cost_today
+from console.storage.advice import count_model_answers
 from console.storage.audit_log.audit_rows import list_counts
+from console.storage.audit_log.model_use import count_days_above, read_cost_today
 from console.storage.fault_times import StepTimes, count_used_kinds, list_step_times
 from console.util.formatting import pluralize
 from console.util.input import caps, text_file, toml_text

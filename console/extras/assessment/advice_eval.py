@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 from msgspec import Struct, field
@@ -18,7 +20,7 @@ from console.extras.advisor.model_answer import number_facts
 from console.extras.advisor.prompts import DEFAULT_MODE, load_modes
 from console.extras.advisor.wording import parse_question
 from console.model.incidents.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
-from console.settings import Settings
+from console.settings import DiagnoseSettings, Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
 from console.ui.host import BLANK_VIEW
@@ -119,7 +121,7 @@ def score_advisor(
 ) -> list[ScoredAnswer]:
     """Ask and score every question in the given simulated situations.
 
-    The model in `settings` answers if an API key is set. With `scripted_answer`, a mock model is used instead. This
+    The model in `settings` answers if it is enabled. With `scripted_answer`, a mock model is used instead. This
     function starts its own event loops, so it cannot be called from a running one.
     """
     scored_answers: list[ScoredAnswer] = []
@@ -131,27 +133,29 @@ def score_advisor(
 async def _score_world(
     world: AskedWorld, moment: Moment, settings: Settings, scripted_answer: ScriptedAnswer | None
 ) -> list[ScoredAnswer]:
-    if scripted_answer is not None:
-        async with serve_model(scripted_answer) as url:
-            scripted_settings = replace(
-                settings, diagnose=replace(settings.diagnose, base_url=url, api="anthropic", looks=0)
-            )
-            return await _score_world(world, moment, scripted_settings, None)
-    with tempfile.TemporaryDirectory() as folder:
-        async with open_database(Path(folder)) as db:
-            sources = await build_ground(world, moment, db)
-            return [
-                await _score_question(world, known_question, moment, sources, settings)
-                for known_question in world.question
-            ]
+    async with AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        home = None
+        if scripted_answer is not None:
+            url = await stack.enter_async_context(serve_model(scripted_answer))
+            diagnose = DiagnoseSettings(base_url=url, api="anthropic")
+            settings = replace(settings, diagnose=diagnose, advisor=replace(settings.advisor, budget=math.inf))
+            home = folder  # The mock's requests must not use the user's budget.
+        sources = await build_ground(world, moment, await stack.enter_async_context(open_database(folder)))
+        return [await _score_question(world, question, moment, sources, settings, home) for question in world.question]
 
 
 async def _score_question(
-    world: AskedWorld, known_question: KnownQuestion, moment: Moment, sources: FactSources, settings: Settings
+    world: AskedWorld,
+    known_question: KnownQuestion,
+    moment: Moment,
+    sources: FactSources,
+    settings: Settings,
+    home: Path | None,
 ) -> ScoredAnswer:
     """Ask one question in a new conversation, and score the answer."""
     file = AttachedFile("file", known_question.file) if known_question.file else None
-    advisor = Advisor(sources, settings, Conversations(None, ""))
+    advisor = Advisor(sources, settings, Conversations(None, ""), home=home)
     stream = advisor.ask(known_question.text, known_question.mode, known_question.ticket, file)
     versions = [version async for version in stream]
     answer = versions[-1]

@@ -52,7 +52,7 @@ def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int
 def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str = "") -> int:
     """Score the advisor and print its wrong answers. Returns exit code 1 if accuracy is below the threshold.
 
-    A model answers if an API key is set.
+    A model answers if it is enabled.
     """
     from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
     from console.extras.assessment.scripted_model import answer_from_facts

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.observation import DOCKER
-from console.model.session.session_api import AdvisorApi, Demo, Live, LookupsApi, Transport, TrialsApi
+from console.model.session.session_api import AdvisorApi, Demo, Live, LookupsApi, ModelConsent, Transport, TrialsApi
 from console.model.view import View
 from console.session.game_master import remove_opinion
 from console.session.history.lookups import AuditReader, Lookups
@@ -106,6 +106,10 @@ class LearnerSession:
     def advisor(self) -> AdvisorApi:
         """Return an advisor that sees only what the learner sees, and does not name the fault."""
         return self._session.advisor(self, exam=self._drill.hidden)
+
+    @property
+    def model_consent(self) -> ModelConsent:
+        return self._session.model_consent
 
     def diagnose(self, incident: str = "") -> str:
         """Request a diagnosis, which is refused until the learner answers."""

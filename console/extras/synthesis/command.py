@@ -10,6 +10,7 @@ import click
 from msgspec import Struct
 
 from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.cli.model_consent import ask_for_consent
 from console.cli.options.option_groups import Callback, add_options, group_options
 from console.cli.options.option_types import FREE_TEXT, UserPath
 from console.cli.output.help_text import CommandGroup
@@ -20,8 +21,8 @@ from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
 from console.monitor.diagnose.llm.message import DiagnosisError
-from console.monitor.diagnose.llm.model_client import build_model_settings
-from console.settings import load_settings
+from console.session.diagnosis.model_gate import ModelGate
+from console.settings import Settings, load_settings
 from console.storage import Database, runs
 from console.util.formatting import pluralize
 from console.util.input import caps, text_file
@@ -33,10 +34,7 @@ from .steps import SessionFiles, check_session_name
 
 MAX_INPUTS = 50
 EMPTY_NOTE = "no --input or --run: the decision is open; add it to the record, then seal it with `synth notarize`"
-RULES_NOTE = (
-    "analyzed with keyword heuristics, which can miss most contradictions: ANTHROPIC_API_KEY is not set; "
-    "--local-model finds more"
-)
+RULES_NOTE = "analyzed with keyword heuristics, which can miss most contradictions: {reason}; --local-model finds more"
 
 
 class _Step(Enum):
@@ -331,7 +329,9 @@ def _analyze_texts(material: SynthesisInput, options: _StepArgs) -> _TextAnalysi
         return _TextAnalysis(None, [])
     if _is_local(options):
         return _ask_local_model(material, options.model_folder)
-    return run_async(_ask_language_model(material))
+    settings = load_settings()
+    ask_for_consent(settings)
+    return run_async(_ask_language_model(material, settings))
 
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> _TextAnalysis:
@@ -344,16 +344,16 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> _TextAnaly
     return _TextAnalysis(contradictions, notes)
 
 
-async def _ask_language_model(material: SynthesisInput) -> _TextAnalysis:
-    settings = build_model_settings(load_settings().diagnose)
+async def _ask_language_model(material: SynthesisInput, settings: Settings) -> _TextAnalysis:
+    gate = ModelGate(settings)
     try:
-        contradictions = await model_reader.find_contradictions(material.statements, settings)
+        contradictions = await model_reader.find_contradictions(material.statements, gate)
     except DiagnosisError as error:
         return _TextAnalysis(None, [f"analyzed with heuristics: the model request failed: {error}"])
     if contradictions is None:
-        notes = [] if settings.is_available else [RULES_NOTE]
+        notes = [RULES_NOTE.format(reason=gate.refusal)] if gate.refusal else []
         return _TextAnalysis(None, notes)
-    return _TextAnalysis(contradictions, [f"analyzed by {settings.model}"])
+    return _TextAnalysis(contradictions, [f"analyzed by {gate.model.model}"])
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:

@@ -12,8 +12,8 @@ from secrets import token_hex
 import msgspec
 
 from console.monitor.diagnose.llm.message import DiagnosisError
-from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.monitor.diagnose.llm.prompt import fence_text
+from console.session.diagnosis.model_gate import ModelGate
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_secrets
 
@@ -58,21 +58,25 @@ def _build_schema(is_local: bool) -> dict[str, object]:
     }
 
 
-async def find_contradictions(statements: Sequence[Statement], settings: ModelSettings) -> list[Contradiction] | None:
+async def find_contradictions(statements: Sequence[Statement], gate: ModelGate) -> list[Contradiction] | None:
     """Ask the model for contradictions.
 
     Returns:
-        The contradictions, or None if no model is available or there are fewer than two statements.
+        The contradictions, or None if no model is enabled or there are fewer than two statements.
 
     Raises:
         DiagnosisError: If the request fails or the response is invalid.
     """
-    if not settings.is_available or len(statements) < 2:
+    if gate.refusal or len(statements) < 2:
         return None
-    model = ModelClient(settings)
+    settings = gate.model
+    model = gate.create_client()
     try:
         answer = await model.answer(
-            SYSTEM_PROMPT, fence_text(token_hex(8), _number_statements(statements)), _build_schema(settings.is_local)
+            SYSTEM_PROMPT,
+            fence_text(token_hex(8), _number_statements(statements)),
+            _build_schema(settings.is_local),
+            {"statements": len(statements)},
         )
     finally:
         await model.close()

@@ -96,6 +96,17 @@ class KpiApi(Protocol):
         """Return the KPIs for the last `days` days. Raises UnavailableError."""
 
 
+class ModelConsent(Protocol):
+    """The user's one-time decision whether data may be sent to the model."""
+
+    @property
+    def question(self) -> str:
+        """What would be sent, and where. Empty if there is nothing to ask."""
+
+    async def store_answer(self, *, is_allowed: bool) -> str:
+        """Store the answer. Return an error message, or an empty string."""
+
+
 class AdvisorApi(Protocol):
     """Answers natural-language questions about the cluster, runs, code and documentation. The advisor is read-only."""
 
@@ -333,6 +344,10 @@ class SessionApi(Capabilities, Protocol):
 
     def advisor(self) -> AdvisorApi:
         """Return the advisor, which answers questions."""
+
+    @property
+    def model_consent(self) -> ModelConsent | None:
+        """The consent to ask for before a diagnosis or question, or None if this session never asks."""
 
     def diagnose(self, incident: str = "") -> str:
         """Request a diagnosis of an incident, by default the newest open one. Return a one-line reply."""

@@ -13,7 +13,6 @@ from console.model.view import ComponentDetails
 from console.monitor.diagnose.ambiguity import compare_diagnoses
 from console.monitor.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
 from console.monitor.diagnose.llm.message import Chunk, ToolCall
-from console.monitor.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.monitor.diagnose.llm.prompt import Looker
 from console.monitor.diagnose.pipeline import (
     DiagnosedIncident,
@@ -22,11 +21,12 @@ from console.monitor.diagnose.pipeline import (
     rank_impact,
     rank_incident,
 )
-from console.settings import DiagnoseSettings
+from console.settings import Settings
 from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line
 
 from .diagnoser import Diagnoser, save_prompt, save_tool_calls
+from .model_gate import ModelGate
 
 SETTLE_S = 0.6  # time to collect initial evidence before answering
 MAX_INSPECTION_WAIT_S = 3.0
@@ -44,35 +44,35 @@ class DiagnosisPolicy:
         prompts: The directory in which model requests are saved.
         run_tool: Executes the model's tool calls, if the settings allow them.
         fetch_earlier_tickets: Describes earlier tickets that resemble an incident.
-        audit: Called for every model request.
         fetch_changes: Lists the repository changes before an incident.
     """
 
     def __init__(
         self,
-        settings: DiagnoseSettings,
+        settings: Settings,
         pipeline: DiagnosisPipeline,
         diagnoser: Diagnoser,
         fetch_details: Callable[[str], Awaitable[ComponentDetails]],
         prompts: Path,
         run_tool: Looker | None = None,
         fetch_earlier_tickets: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
-        audit: Callable[..., Awaitable[None]] | None = None,
         fetch_changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        *,
+        follows_incidents: bool = True,
     ) -> None:
         self._fetch_earlier_tickets = fetch_earlier_tickets
-        self._audit = audit
         self._fetch_changes = fetch_changes
-        self._auto = settings.auto
+        self._auto = settings.diagnose.auto if follows_incidents else "off"
         self._pipeline = pipeline
         self._diagnoser = diagnoser
         self._fetch_details = fetch_details
         self._prompts = prompts
-        self._model = ModelClient(build_model_settings(settings))
+        self.gate = ModelGate(settings)
+        self._model = self.gate.create_client()
         max_tool_calls = self._model.settings.looks
         self._run_tool = run_tool if max_tool_calls else None
         self._note = ""
-        if settings.looks and not max_tool_calls:
+        if settings.diagnose.looks and not max_tool_calls:
             self._note = "diagnose.looks does not apply to a local model"
         self._seen_ids: set[str] = set()  # the incidents that have been considered, whether or not they were answered
         self._requested_id = ""  # the incident that the user last asked about
@@ -151,10 +151,13 @@ class DiagnosisPolicy:
         run = self._diagnoser.run
         return self._diagnoser.streaming and run is not None and run.author != RULES_AUTHOR
 
-    def diagnose_now(self, incident: str = "") -> str:
+    def diagnose_now(self, incident: str = "", *, is_automatic: bool = False) -> str:
         """Diagnose an incident, by default the newest open one or else the newest. Return a one-line reply.
 
-        Uses the model if one is configured, and otherwise the rules.
+        Uses the model if it is enabled, and otherwise the rules.
+
+        Args:
+            is_automatic: The user did not ask for this diagnosis, so it uses the model only with `auto = "model"`.
         """
         if not self._pipeline.diagnosed:
             return "no incident to diagnose"
@@ -168,11 +171,15 @@ class DiagnosisPolicy:
 
         self._requested_id = diagnosed.incident.id
         self._seen_ids.add(diagnosed.incident.id)
-        if self._model.settings.is_available:
-            self._ask_model(diagnosed)
-            return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
-        self._diagnoser.answer_by_rules(diagnosed, f"rule-based: {NO_MODEL_REASON}")
-        return f"rule-based diagnosis of {diagnosed.incident.component} (no model set)"
+        if is_automatic and self._auto != "model":
+            self._diagnoser.answer_by_rules(diagnosed)
+            return f"rule-based diagnosis of {diagnosed.incident.component}"
+        if refusal := self.gate.refusal:
+            self._diagnoser.answer_by_rules(diagnosed, f"rule-based: {refusal}")
+            reason = "model not enabled" if self.has_model else "no model set"
+            return f"rule-based diagnosis of {diagnosed.incident.component} ({reason})"
+        self._ask_model(diagnosed)
+        return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
 
     def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
         """Return (incident ID, ambiguity) for the displayed or newest incident, or None.
@@ -214,12 +221,9 @@ class DiagnosisPolicy:
         )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
         await self._save(save_prompt, diagnosed.incident.id, request, bundle)
-        if self._audit is not None:
-            model = self._model.settings.model
-            await self._audit("model", incident=diagnosed.incident.id, model=model, tokens=bundle.tokens)
 
         tool_calls: list[ToolCall] = []
-        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._run_tool):
+        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._run_tool, diagnosed.incident.id):
             if isinstance(chunk, ToolCall):
                 tool_calls.append(chunk)
             yield chunk

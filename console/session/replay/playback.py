@@ -74,6 +74,11 @@ class ShownSession:
         """Return an advisor that uses the displayed data."""
         return cast("AdvisorApi", load_extra("build_record_advisor")(self))
 
+    @property
+    def model_consent(self) -> None:
+        """Always None. The advisor uses the model only if it is already enabled."""
+        return
+
     def cancel_diagnosis(self) -> bool:
         """Return False, because no diagnosis is ever streaming."""
         return False

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from console.model.fault import Fault
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
-from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings
+from console.monitor.diagnose.llm.model_client import ModelClient, RequestRefusedError
 from console.util.structs import replace
 
 from .flight import FlightResult, ModeResult
@@ -26,15 +26,18 @@ class ModelUsage:
 
 
 async def diagnose_flights(
-    flights: Sequence[FlightResult], settings: ModelSettings, faults: Mapping[str, Fault], report: Callable[[str], None]
+    flights: Sequence[FlightResult],
+    diagnostician: ModelClient,
+    faults: Mapping[str, Fault],
+    report: Callable[[str], None],
 ) -> tuple[list[FlightResult], ModelUsage]:
     """Return the runs with the rule-based ranking replaced by the model's, and the model usage.
 
-    A failed request counts as a diagnosis of an unknown fault.
+    A failed request counts as a diagnosis of an unknown fault. A refused one raises RequestRefusedError, because it
+    says nothing about the model. The client is closed afterward.
     """
     usage = ModelUsage()
     out = []
-    diagnostician = ModelClient(settings)
     try:
         for flight in flights:
             out.append(await _diagnose_flight(diagnostician, faults, flight, usage, report))
@@ -64,6 +67,8 @@ async def _diagnose_flight(
                 diagnosis = chunk.diagnosis
                 alternatives = tuple((h.fault, h.component, h.confidence) for h in diagnosis.hypotheses)
                 ranked = ((diagnosis.fault, diagnosis.component, diagnosis.confidence), *alternatives)
+    except RequestRefusedError:
+        raise
     except DiagnosisError as error:
         usage.failures += 1
         report(f"{flight.case.title}: {error}")

@@ -91,13 +91,21 @@ def _hash_row(key: AuditKey | None, *fields: object) -> str:
     return key.seal(text) if key is not None else hashlib.sha256(text.encode()).hexdigest()
 
 
-async def append(db: Database, actor: str, action: str, data: Mapping[str, Any]) -> None:
-    """Append a row, with secrets redacted from its string values. Raises StorageError."""
+async def append(
+    db: Database, actor: str, action: str, data: Mapping[str, Any], check: Callable[[Connection], None] | None = None
+) -> None:
+    """Append a row, with secrets redacted from its string values. Raises StorageError.
+
+    Args:
+        check: Runs first in the same transaction, and raises an exception to prevent the row.
+    """
     text = _encode_data(data)
     anchors = Anchors(db.path.parent)
 
     def add_row(connection: Connection) -> tuple[AuditKey, Anchor, str]:
         """Insert the row. Returns the key, the anchor of the new row, and the hash of the row before it."""
+        if check is not None:
+            check(connection)
         rows = connection.execute("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1").fetchall()
         last_seq, previous_hash = rows[0] if rows else (0, GENESIS_HASH)
         key = anchors.ensure_key(last_seq)

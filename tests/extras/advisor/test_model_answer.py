@@ -121,7 +121,7 @@ async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
 async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
     model.set_text("A long answer. " * 50)
     advisor = build_advisor(
-        DIAGNOSED_VIEW, Settings(diagnose=model.settings.diagnose, advisor=AdvisorSettings(budget=0.00001))
+        DIAGNOSED_VIEW, Settings(diagnose=model.settings.diagnose, advisor=AdvisorSettings(budget=0.003))
     )
     stream = advisor.ask("what is wrong?")
     async for answer in stream:
@@ -131,7 +131,7 @@ async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
 
     second_answer = await wait_for_answer(advisor.ask("what is wrong?"))
 
-    assert second_answer.note == "rule-based answer: the daily budget of 1e-05 USD is exhausted"
+    assert second_answer.note == "rule-based answer: the daily budget of 0.003 USD is exhausted; raise advisor.budget"
     assert len(model.endpoint.requests) == 1
 
 

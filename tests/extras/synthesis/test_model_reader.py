@@ -12,8 +12,8 @@ from aiohttp import web
 from console.extras.synthesis.claim import Statement, split_statements
 from console.extras.synthesis.model_reader import find_contradictions
 from console.monitor.diagnose.llm.message import DiagnosisError
-from console.monitor.diagnose.llm.model_client import build_model_settings
-from console.settings import DiagnoseSettings
+from console.session.diagnosis.model_gate import ModelGate
+from console.settings import Settings
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint
 
 TWO_STATEMENTS = split_statements(
@@ -53,7 +53,7 @@ async def test_only_existing_statements_are_returned(reader: FakeReader) -> None
     invalid = [build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
     reader.answer = {"contradictions": [valid, *invalid]}
 
-    (contradiction,) = await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings())) or []
+    (contradiction,) = await find_contradictions(TWO_STATEMENTS, ModelGate(Settings(), is_requested=True)) or []
     assert contradiction.first.source == "Ann"
     assert contradiction.second.source == "Bo"
     assert contradiction.found_by == "read by claude-haiku-5-5"  # the default model
@@ -68,10 +68,10 @@ async def test_only_existing_statements_are_returned(reader: FakeReader) -> None
 async def test_malformed_answer_is_a_one_line_error(reader: FakeReader, answer: Any) -> None:
     reader.answer = answer
     with pytest.raises(DiagnosisError, match="has an invalid format"):
-        await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings()))
+        await find_contradictions(TWO_STATEMENTS, ModelGate(Settings(), is_requested=True))
 
 
 async def test_no_request_is_sent_without_a_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
     monkeypatch.delenv("ANTHROPIC_AUTH_TOKEN", raising=False)
-    assert await find_contradictions([Statement("a", "b", "c")] * 2, build_model_settings(DiagnoseSettings())) is None
+    assert await find_contradictions([Statement("a", "b", "c")] * 2, ModelGate(Settings(), is_requested=True)) is None

@@ -13,7 +13,7 @@ from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, Diagnosis
 from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident, can_displace, rank_incident
 from console.session.diagnosis.diagnosis_policy import DiagnosisPolicy
-from console.settings import DiagnoseSettings
+from console.settings import Settings
 
 
 def build_kill(cause_ended: float | None = None, ended: float | None = None) -> DiagnosedIncident:
@@ -64,7 +64,7 @@ def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest
     )
     # The kill, i1, is already diagnosed and displayed.
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, started=2.0), streaming=False)
-    policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
+    policy = DiagnosisPolicy(Settings(), pipeline, diagnoser, AsyncMock(), Path())
     policy.follow_incidents(now=13.0)
     diagnoser.answer_by_rules.reset_mock()
 

@@ -12,7 +12,7 @@ from console.model.incidents.incident import Incident
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.session.diagnosis.diagnosis_policy import DiagnosisPolicy
-from console.settings import DiagnoseSettings
+from console.settings import Settings
 
 
 class FakePipeline:
@@ -53,7 +53,7 @@ async def inspect_nothing(component: str) -> ComponentDetails:
 
 
 def create_policy(pipeline: FakePipeline, diagnoser: FakeDiagnoser) -> DiagnosisPolicy:
-    policy: Any = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
+    policy: Any = DiagnosisPolicy(Settings(), pipeline, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
     return policy  # type: ignore[no-any-return] # it is one
 
 

@@ -13,7 +13,9 @@ import pytest
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
 from console.model.fault_types import FAULTS
-from console.monitor.diagnose.llm.model_client import ModelSettings
+from console.monitor.diagnose.llm.model_client import ModelClient
+from console.session.diagnosis.model_gate import ModelGate
+from console.settings import DiagnoseSettings, Settings
 from console.sim.evaluate import model_diagnosis
 from console.sim.evaluate.eval_case import build_case, build_control
 from console.sim.evaluate.flight import run_flight
@@ -22,6 +24,10 @@ from console.sim.scenarios import load_scenarios
 from console.sim.server import SimServer
 
 API_KEY_VARIABLES = ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN")
+
+
+def create_client(url: str) -> ModelClient:
+    return ModelGate(Settings(diagnose=DiagnoseSettings(base_url=url, api="anthropic", timeout=30))).create_client()
 
 
 def test_evaluation_does_not_start_without_a_key(
@@ -43,9 +49,9 @@ async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.M
     fault_free = run_flight(build_control(number=0, seed=21))
 
     with SimServer(warmup=1.0) as server:
-        settings = ModelSettings(base_url=server.addresses.anthropic)
+        client = create_client(server.addresses.anthropic)
         diagnosed, usage = await model_diagnosis.diagnose_flights(
-            [crash, fault_free], settings, FAULTS, lambda line: None
+            [crash, fault_free], client, FAULTS, lambda line: None
         )
 
     assert usage.requests == 1
@@ -61,9 +67,9 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
     messages: list[str] = []
-    settings = ModelSettings(base_url="http://127.0.0.1:9", whole_s=5.0)  # Nothing listens on port 9.
+    client = create_client("http://127.0.0.1:9")  # Nothing listens on port 9.
 
-    diagnosed, usage = await model_diagnosis.diagnose_flights([crash], settings, FAULTS, messages.append)
+    diagnosed, usage = await model_diagnosis.diagnose_flights([crash], client, FAULTS, messages.append)
 
     assert usage.failures == 1
     assert len(messages) == 1

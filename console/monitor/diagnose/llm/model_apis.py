@@ -19,7 +19,7 @@ from .answer import format_error
 from .message import Chunk, DiagnosisError, Message, read_error_text
 
 LOCAL_TEMPERATURE = 0.2  # server defaults are tuned for chat
-_GATEWAY_REMEDY = "a gateway to Claude needs ANTHROPIC_API_KEY"
+_GATEWAY_REMEDY = 'a gateway to Claude needs ANTHROPIC_API_KEY and diagnose.api = "anthropic"'
 _LOCAL_REMEDY_BY_STATUS = {
     401: f"set its API key in diagnose.headers; {_GATEWAY_REMEDY}",
     404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",

@@ -13,7 +13,7 @@ import importlib
 import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 from msgspec import Struct
 
@@ -24,7 +24,7 @@ from console.util.input import caps
 from console.util.secrets import register_credentials, register_environment_secrets, register_secret
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
-from .bundle import Bundle
+from .bundle import CHARS_PER_TOKEN, Bundle, measure_size
 from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall
 from .model_apis import ChatCompletionsApi, MessagesApi, describe_lost_connection, describe_unreachable
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
@@ -72,8 +72,13 @@ class ModelSettings(Struct, frozen=True):
         return self.base_url.removesuffix("/v1")
 
     @property
+    def server(self) -> str:
+        """The root URL without credentials, for display and storage."""
+        return re.sub(r"//[^/]*@", "//", self.root_url, count=1)
+
+    @property
     def is_available(self) -> bool:
-        """Whether a model is configured."""
+        """Whether there is a model to send requests to. They also need the user's consent."""
         return self.is_local or self.has_key
 
     @property
@@ -85,15 +90,17 @@ class ModelSettings(Struct, frozen=True):
 def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] = os.environ) -> ModelSettings:
     """Build model settings from the config and environment, and register their secrets for redaction."""
     register_environment_secrets()
-    url = register_credentials(settings.base_url or environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")
+    key_url = (environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")  # the server that the key is for
+    url = register_credentials(settings.base_url or key_url).rstrip("/")
     headers = {name: _resolve_header(value, environ) for name, value in settings.headers.items()}
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
     has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
 
     if settings.api == "auto":
-        is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
-        is_local = not is_anthropic and not has_key
+        root_url = url.removesuffix("/v1")
+        is_gateway = has_key and root_url == key_url.removesuffix("/v1")
+        is_local = root_url != ANTHROPIC_URL and not is_gateway
     else:
         is_local = settings.api == "openai"
 
@@ -146,14 +153,30 @@ def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, flo
     return ((usage.tokens_in + surcharge) * input_price + usage.tokens_out * output_price) / 1e6
 
 
+class RequestRefusedError(DiagnosisError):
+    """The gate refused a request, so it was not sent."""
+
+
+class RequestGate(Protocol):
+    """Approves and accounts for each request."""
+
+    async def admit(self, most: TokenUsage, subject: Mapping[str, object]) -> None:
+        """Approve a request about `subject` that uses at most `most`. Raises RequestRefusedError."""
+
+    async def settle(self, most: TokenUsage, used: TokenUsage) -> None:
+        """Record what an approved request used. This is not called if that is unknown."""
+
+
 class ModelClient:
     """Sends requests to the model and owns the connection pool. Use one client per process.
 
-    Requests are built in Messages API format, and `to_wire_format` converts them for local servers.
+    Requests are built in Messages API format, and `to_wire_format` converts them for local servers. Each one passes
+    the gate, which records its `subject`.
     """
 
-    def __init__(self, settings: ModelSettings) -> None:
+    def __init__(self, settings: ModelSettings, gate: RequestGate) -> None:
         self.settings = settings
+        self._gate = gate
         self._http: Any = None
         self._api: MessagesApi | ChatCompletionsApi
         if settings.is_local:
@@ -189,25 +212,27 @@ class ModelClient:
         return self._api.build_payload(request)
 
     async def stream_diagnosis(
-        self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
+        self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None, incident: str = ""
     ) -> AsyncIterator[Chunk]:
         """Stream the narrative, then yield the validated answer. `look` executes the model's tool calls.
 
         Raises DiagnosisError if there is no valid answer.
         """
-        async for progress in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
+        request = self.build_request(bundle, faults)
+        subject = {"incident": incident, "tokens": bundle.tokens}
+        async for progress in self.stream_conversation(request, bundle.fence, subject, look):
             if isinstance(progress, Message):
                 yield parse_answer(progress.text, bundle)
             else:
                 yield progress
 
-    async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
+    async def answer(self, system: str, text: str, schema: Mapping[str, Any], subject: Mapping[str, object]) -> str:
         """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
-        stream = self.stream_conversation(self._build_base_request(system, text, schema), "")
+        stream = self.stream_conversation(self._build_base_request(system, text, schema), "", subject)
         return "".join([part.text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
-        self, request: dict[str, Any], fence: str, look: Looker | None = None
+        self, request: dict[str, Any], fence: str, subject: Mapping[str, object], look: Looker | None = None
     ) -> AsyncGenerator[Chunk | Message]:
         """Send a request, yield display chunks as they arrive, then yield the final message.
 
@@ -221,7 +246,7 @@ class ModelClient:
         try:
             await self._open(httpx)
             async with asyncio.timeout(self.settings.whole_s):
-                async for progress in self._stream_rounds(request, fence, look):
+                async for progress in self._stream_rounds(request, fence, subject, look):
                     yield progress
         except TimeoutError as error:
             reason = f"the response timed out after {self.settings.whole_s:g}s; raise diagnose.timeout"
@@ -234,7 +259,7 @@ class ModelClient:
             raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
 
     async def _stream_rounds(
-        self, request: dict[str, Any], fence: str, look: Looker | None
+        self, request: dict[str, Any], fence: str, subject: Mapping[str, object], look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request, then a follow-up after each round of tool calls, up to the limit."""
         tool_call_count = 0
@@ -243,7 +268,7 @@ class ModelClient:
             request.pop("tools", None)
         while True:
             message = Message()
-            async for chunk in self._stream_request(self.to_wire_format(request), message):
+            async for chunk in self._stream_through_gate(self.to_wire_format(request), message, subject):
                 yield chunk
             usage = _add_usage(usage, message)
             yield usage
@@ -268,6 +293,21 @@ class ModelClient:
                 request["tool_choice"] = {"type": "none"}
         check_complete(message)
         yield message
+
+    async def _stream_through_gate(
+        self, wire_request: dict[str, Any], message: Message, subject: Mapping[str, object]
+    ) -> AsyncIterator[Chunk]:
+        most = TokenUsage(int(measure_size(str(wire_request)) / CHARS_PER_TOKEN), wire_request["max_tokens"])
+        await self._gate.admit(most, subject)
+        try:
+            async for chunk in self._stream_request(wire_request, message):
+                yield chunk
+        except Exception:
+            if not message.tokens_in and not message.has_output:  # A request that was not accepted is free.
+                await self._gate.settle(most, TokenUsage(0, 0))
+            raise
+        if message.tokens_in and message.stop_reason:
+            await self._gate.settle(most, _add_usage(TokenUsage(0, 0), message))
 
     async def _stream_request(self, wire_request: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""

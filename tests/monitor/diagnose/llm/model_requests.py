@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -48,8 +49,13 @@ async def endpoint(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ScriptedEnd
         yield served
 
 
+def create_ungated_client(settings: ModelSettings) -> ModelClient:
+    """Return a client whose gate admits every request."""
+    return ModelClient(settings, AsyncMock())
+
+
 def create_diagnostician(endpoint: ScriptedEndpoint, **more: float) -> ModelClient:
-    return ModelClient(ModelSettings(base_url=endpoint.url, **more))  # type: ignore[attr-defined,arg-type]
+    return create_ungated_client(ModelSettings(base_url=endpoint.url, **more))  # type: ignore[attr-defined,arg-type]
 
 
 async def collect_chunks(diagnostician: ModelClient, given: Bundle | None = None) -> list[Chunk]:

@@ -18,7 +18,7 @@ from console.util.structs import replace
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
-from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure
+from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure, create_ungated_client
 
 KEY_ENV = {"ANTHROPIC_API_KEY": API_KEY}
 
@@ -36,7 +36,7 @@ async def server() -> AsyncIterator[Server]:
 
 
 def create_client(url: str, **settings: Any) -> ModelClient:
-    return ModelClient(build_model_settings(DiagnoseSettings(base_url=url, **settings)))
+    return create_ungated_client(build_model_settings(DiagnoseSettings(base_url=url, **settings)))
 
 
 @pytest.mark.parametrize(
@@ -59,12 +59,18 @@ def create_client(url: str, **settings: Any) -> ModelClient:
         pytest.param(
             {"base_url": "http://box", "api": "openai"}, KEY_ENV, "local", id="config URL and key, forced local"
         ),
-        pytest.param({"base_url": "https://gateway"}, KEY_ENV, "anthropic", id="HTTPS gateway"),
-        pytest.param({"base_url": "http://gateway", "model": "alias"}, KEY_ENV, "anthropic", id="HTTP gateway"),
+        pytest.param({"base_url": "http://box"}, KEY_ENV, "local", id="config URL and key"),
+        pytest.param(
+            {"base_url": "http://box"}, {"ANTHROPIC_BASE_URL": "https://gateway", **KEY_ENV}, "local", id="two URLs"
+        ),
+        pytest.param(
+            {"base_url": "http://box/v1"}, {"ANTHROPIC_BASE_URL": "http://box/", **KEY_ENV}, "anthropic", id="same URL"
+        ),
+        pytest.param({"base_url": "https://gateway", "api": "anthropic"}, KEY_ENV, "anthropic", id="chosen gateway"),
     ],
 )
 def test_settings_choose_the_model_provider(settings: dict[str, Any], environ: dict[str, str], provider: str) -> None:
-    """A custom URL means a local model, or a gateway to Anthropic if a key is set. `api = "openai"` forces local."""
+    """A custom URL means a local model, unless `ANTHROPIC_BASE_URL` or `api` chooses it for the key."""
     model = build_model_settings(DiagnoseSettings(**settings), environ)
     assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == provider
 
@@ -97,7 +103,7 @@ async def test_local_model_gets_its_own_headers_and_no_key(server: Server, monke
     monkeypatch.setenv("ANTHROPIC_CUSTOM_HEADERS", f"x-api-key: {API_KEY}")
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")  # must be bypassed for a local HTTP server
 
-    await collect_chunks(create_client(server.url, api="openai", headers={"x-team": "lab-seven"}, looks=3))
+    await collect_chunks(create_client(server.url, headers={"x-team": "lab-seven"}, looks=3))
 
     (request,) = server.endpoint.requests
     assert request.headers["x-team"] == "lab-seven"
@@ -149,5 +155,5 @@ async def test_local_messages_api_without_schema_suggests_openai(
 ) -> None:
     """Like llama.cpp and Ollama, the mock ignores the output schema when it is called through the Messages API."""
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    _, error = await collect_failure(ModelClient(replace(create_client(server.url).settings, is_local=False)))
+    _, error = await collect_failure(create_ungated_client(replace(create_client(server.url).settings, is_local=False)))
     assert 'diagnose.api = "openai"' in error

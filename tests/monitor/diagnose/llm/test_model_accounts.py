@@ -5,17 +5,19 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from console.monitor.diagnose.llm.message import TokenUsage
-from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings, build_model_settings, estimate_cost
+from console.monitor.diagnose.llm.model_client import ModelSettings, build_model_settings, estimate_cost
 from console.settings import DiagnoseSettings
 
-from .model_requests import API_KEY, collect_chunks, collect_failure
+from .model_requests import API_KEY, collect_chunks, collect_failure, create_ungated_client
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("value", "sent"), [("wrkspc_1", "wrkspc_1"), ("", None)])
 async def test_workspace_id_is_sent_unless_it_is_empty(endpoint, monkeypatch, value: str, sent: str | None) -> None:
     monkeypatch.setenv("ANTHROPIC_WORKSPACE_ID", value)
-    await collect_chunks(ModelClient(build_model_settings(DiagnoseSettings(base_url=endpoint.url))))
+    await collect_chunks(
+        create_ungated_client(build_model_settings(DiagnoseSettings(base_url=endpoint.url, api="anthropic")))
+    )
     headers = {name.lower(): text for name, text in endpoint.requests[0].headers.items()}
     assert headers.get("anthropic-workspace-id") == sent
 
@@ -35,7 +37,7 @@ async def test_missing_workspace_id_names_the_variable(monkeypatch) -> None:
 
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     async with RawTestServer(refuse) as server:
-        _, message = await collect_failure(ModelClient(ModelSettings(base_url=str(server.make_url("")))))
+        _, message = await collect_failure(create_ungated_client(ModelSettings(base_url=str(server.make_url("")))))
     assert "ANTHROPIC_WORKSPACE_ID" in message
 
 

@@ -20,12 +20,19 @@ from console.model.incidents.diagnosis import Advice, DiagnosisStatus
 from console.monitor.diagnose.llm.answer import parse_answer
 from console.monitor.diagnose.llm.bundle import TOKEN_BUDGET
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
-from console.monitor.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
+from console.monitor.diagnose.llm.model_client import ModelSettings, estimate_cost
 from console.session.diagnosis.diagnoser import Diagnoser, save_prompt
 from tests.support.model_server import ScriptedEndpoint
 
 from .model_answers import KILL_BUNDLE, build_answer
-from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure, create_diagnostician
+from .model_requests import (
+    API_KEY,
+    build_kill_bundle,
+    collect_chunks,
+    collect_failure,
+    create_diagnostician,
+    create_ungated_client,
+)
 
 
 @pytest.mark.thorough
@@ -104,7 +111,7 @@ async def test_unreachable_model_is_reported_with_its_url(
     monkeypatch: pytest.MonkeyPatch, url: str, is_local: bool
 ) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    _, error = await collect_failure(ModelClient(ModelSettings(base_url=url, is_local=is_local)))
+    _, error = await collect_failure(create_ungated_client(ModelSettings(base_url=url, is_local=is_local)))
     assert f"is unreachable at {url}" in error
 
 
@@ -197,7 +204,9 @@ def test_answer_is_checked_against_the_evidence() -> None:
 def test_the_request_is_kept_private_and_without_the_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     bundle = build_kill_bundle()
-    path = save_prompt(tmp_path / "p", "i1", ModelClient(ModelSettings()).build_request(bundle, FAULTS), bundle)
+    path = save_prompt(
+        tmp_path / "p", "i1", create_ungated_client(ModelSettings()).build_request(bundle, FAULTS), bundle
+    )
     assert API_KEY not in path.read_text()
     assert path.stat().st_mode & 0o077 == 0
 
@@ -207,13 +216,13 @@ def test_sdk_still_accepts_the_request_parameters() -> None:
     from anthropic.resources.messages import AsyncMessages
 
     names = set(inspect.signature(AsyncMessages.stream).parameters)
-    assert set(ModelClient(ModelSettings()).build_request(build_kill_bundle(), FAULTS)) <= names
+    assert set(create_ungated_client(ModelSettings()).build_request(build_kill_bundle(), FAULTS)) <= names
     assert "extra_headers" in names
 
 
 @pytest.mark.parametrize(("model", "has_effort"), [("claude-haiku-4-5", False), ("claude-haiku-5-5", True)])
 def test_effort_is_left_out_for_a_model_that_refuses_it(model: str, has_effort: bool) -> None:
-    client = ModelClient(ModelSettings(model=model))
+    client = create_ungated_client(ModelSettings(model=model))
     config = client.to_wire_format(client.build_request(build_kill_bundle(), FAULTS))["output_config"]
     assert ("effort" in config) == has_effort
     assert "format" in config
@@ -230,10 +239,10 @@ async def test_cached_tokens_count_and_silent_thinking_is_waited_for(monkeypatch
         yield json.dumps({"delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": 10}})
 
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    client = ModelClient(ModelSettings(gap_s=0.01))
+    client = create_ungated_client(ModelSettings(gap_s=0.01))
     monkeypatch.setattr(client, "_read_messages", read_events)
 
-    chunks = [chunk async for chunk in client.stream_conversation({"model": "m"}, "")]
+    chunks = [chunk async for chunk in client.stream_conversation({"model": "m", "max_tokens": 9}, "", {})]
     await client.close()
 
     (used,) = [chunk for chunk in chunks if isinstance(chunk, TokenUsage)]
@@ -257,13 +266,13 @@ async def test_schema_compilation_does_not_count_as_silence(endpoint: ScriptedEn
 @pytest.mark.parametrize(("looks", "thinking"), [(0, {"type": "disabled"}), (2, None)], ids=["no tools", "tools"])
 def test_thinking_is_disabled_only_without_tools(looks: int, thinking: dict[str, str] | None) -> None:
     """Without thinking, the default model responds sooner, but may skip tool calls."""
-    request = ModelClient(ModelSettings(looks=looks)).build_request(build_kill_bundle(), FAULTS)
+    request = create_ungated_client(ModelSettings(looks=looks)).build_request(build_kill_bundle(), FAULTS)
     assert request.get("thinking") == thinking
 
 
 @pytest.mark.thorough
 async def test_gateway_url_may_end_in_v1(endpoint: ScriptedEndpoint) -> None:
-    chunks = await collect_chunks(ModelClient(ModelSettings(base_url=f"{endpoint.url}/v1")))
+    chunks = await collect_chunks(create_ungated_client(ModelSettings(base_url=f"{endpoint.url}/v1")))
     assert isinstance(chunks[-1], DiagnosisAnswer)
 
 
