@@ -13,12 +13,15 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from aiohttp import web
+from textual_serve.app_service import AppService
 from textual_serve.server import Server
 
 from console.util.own_process import build_own_command
 
 LOOPBACK_HOST = "127.0.0.1"
-COOKIE_NAME = "chaos-console"
+RELOAD_GRACE_S = 0.25  # A reloaded page may connect just before the old one is seen to close.
+MAX_CLOSE_WAIT_S = 120.0
+_READ_BYTES = 65_536
 PAGE_FOLDER = Path(__file__).parent / "web_page"
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -30,6 +33,8 @@ class WebConsole(Server):
         super().__init__(command, host=LOOPBACK_HOST, port=port, title="Chaos Console", templates_path=PAGE_FOLDER)
         self._print_line = print_line
         self.token = secrets.token_urlsafe(24)
+        self._open_pages = 0
+        self._closing_consoles = set[asyncio.Task[None]]()
 
     @property
     def address(self) -> str:
@@ -63,24 +68,57 @@ class WebConsole(Server):
             return await self._check_access(request, handler)
 
         app.middlewares.append(check_access)
+        app.router.add_get("/ws/{token}", self.handle_websocket)  # The page's script replaces any query.
         return app
 
     async def _check_access(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Reject requests that have no valid token or that come from another origin.
 
-        The first page passes the token in the URL. Later requests send it as a cookie.
+        The token is always in the URL, because a browser sends a cookie to every port of its host. The static files are
+        public libraries, and need none.
         """
-        given_token = request.query.get("token") or request.cookies.get(COOKIE_NAME, "")
+        given_token = request.match_info.get("token") or request.query.get("token", "")
+        is_allowed = request.match_info.route.resource is request.app.router["static"] or hmac.compare_digest(
+            given_token.encode(), self.token.encode()
+        )
         foreign = (
             request.host != f"{LOOPBACK_HOST}:{self.port}"
             or request.headers.get("Origin", self.public_url) != self.public_url
         )
-        if foreign or not hmac.compare_digest(given_token.encode(), self.token.encode()):
+        if foreign or not is_allowed:
             return web.Response(status=403, text="open the URL printed by `chaos-console run --web`\n")
-        response = await handler(request)
-        if request.path == "/":
-            response.set_cookie(COOKIE_NAME, self.token, httponly=True, samesite="Strict")
-        return response
+        return await handler(request)
+
+    async def handle_websocket(self, request: web.Request) -> web.WebSocketResponse:
+        """Start a page's console once those of closed pages have exited. It would be read-only while they revert."""
+        if self._open_pages:
+            await asyncio.sleep(RELOAD_GRACE_S)
+        if self._closing_consoles:
+            await asyncio.wait(self._closing_consoles, timeout=MAX_CLOSE_WAIT_S)
+        if request.transport is None:  # This page was closed too.
+            raise web.HTTPGone
+        return await super().handle_websocket(request)
+
+    async def _process_messages(self, websocket: web.WebSocketResponse, app_service: AppService) -> None:
+        self._open_pages += 1
+        try:
+            await super()._process_messages(websocket, app_service)
+        finally:
+            self._open_pages -= 1
+            closing = asyncio.create_task(_close_console(app_service))
+            self._closing_consoles.add(closing)
+            closing.add_done_callback(self._closing_consoles.discard)
+            await asyncio.wait([closing], timeout=MAX_CLOSE_WAIT_S)
+
+
+async def _close_console(app_service: AppService) -> None:
+    """Stop a console and wait for it to exit. `stop` returns early if the console draws on its closed page."""
+    await app_service.stop()
+    process = app_service._process
+    if process is not None and process.stdout is not None:
+        while await process.stdout.read(_READ_BYTES):
+            pass
+        await process.wait()
 
 
 def serve_console(arguments: Sequence[str], port: int, print_line: Callable[[str], None]) -> None:

@@ -9,12 +9,15 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import aiohttp
 import pytest
+from aiohttp.test_utils import TestServer
 
 from console.cli.commands.run import remove_web_options
+from console.ui.web import WebConsole
 from tests.support.ports import reserve_port
 
 from .chromium import CHROMIUM_PATH, open_page
@@ -63,9 +66,34 @@ async def test_web_server_requires_the_token(tmp_path: Path) -> None:
             assert await fetch_status(anonymous, address, {"Host": "elsewhere.example"}) == 403
             assert await fetch_status(anonymous, address, {"Origin": "http://elsewhere.example"}) == 403
 
-            # The first request sets a cookie, which authorizes the second.
+            assert await fetch_status(anonymous, f"{tokenless_url}ws/guess") == 403
+
+            # A browser would send a cookie to every other port too.
             assert await fetch_status(owner, address) == 200
-            assert await fetch_status(owner, tokenless_url) == 200
+            assert not list(jar)
+            assert await fetch_status(owner, tokenless_url) == 403
+            assert await fetch_status(anonymous, f"{tokenless_url}static/css/xterm.css") == 200
+
+
+@pytest.mark.thorough
+async def test_reloaded_page_waits_for_the_old_console(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    # Like a console, this draws a last frame when it is told to quit, and then takes time to revert.
+    draw_and_revert = r"head -c 1 > /dev/null; printf 'D\0\0\0\1x'; sleep 1"
+    command = f"echo start >> {log}; echo __GANGLION__; {draw_and_revert}; echo exit >> {log}"
+
+    def has_lines(count: int) -> bool:
+        return log.exists() and len(log.read_text().split()) >= count
+
+    with reserve_port() as port:
+        server = WebConsole(command, port, lambda _: None)
+        async with TestServer(await server._make_app(), port=port), aiohttp.ClientSession() as browser:
+            for line_count in (1, 3):
+                async with browser.ws_connect(f"{server.public_url}/ws/{server.token}"):
+                    await wait_until(partial(has_lines, line_count))
+            await wait_until(partial(has_lines, 4))
+
+    assert log.read_text().split() == ["start", "exit", "start", "exit"]
 
 
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
