@@ -240,10 +240,11 @@ services:
       - "${PUBLIC_ADDRESS:-127.0.0.1}:${HTTPS_PORT:-8443}:443"
   vault:
     <<: *observability
-    # Dev mode, for testing `vault:PATH#KEY`: in-memory storage and the root token below.
+    # Dev mode, for testing `vault:PATH#KEY`: in-memory storage and a public root token. Vault logs that token, so it
+    # must never be the user's VAULT_TOKEN.
     image: hashicorp/vault:1.18.3
     command: server -dev -dev-listen-address=0.0.0.0:8200
-    environment: { <<: *no-proxy, VAULT_DEV_ROOT_TOKEN_ID: "${VAULT_TOKEN:-chaos-console}", SKIP_SETCAP: "1" }
+    environment: { <<: *no-proxy, VAULT_DEV_ROOT_TOKEN_ID: chaos-console, SKIP_SETCAP: "1" }
     ports: ["127.0.0.1:${VAULT_PORT:-8200}:8200"]
 
 networks:

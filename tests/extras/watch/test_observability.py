@@ -198,3 +198,9 @@ def test_collector_uses_only_defined_parts() -> None:
 
 def test_loki_has_a_schema() -> None:
     assert read_yaml("loki.yaml")["schema_config"]["configs"]
+
+
+def test_lab_receives_none_of_the_users_tokens() -> None:
+    """Container logs and settings are visible in Grafana, which needs no login."""
+    variables = re.findall(r"\$\{?(\w+)", json.dumps(read_compose_services()))
+    assert not [name for name in variables if re.search("TOKEN|KEY|SECRET", name)]
