@@ -42,7 +42,7 @@ def build_shell_options(args: ClusterArgs, session: Session) -> ShellOptions:
     from console.faults.scratch.record import read_record
 
     cluster = []
-    test = [] if session.load_tool is None else ["--load", session.load_tool.command.redacted]
+    test = [] if session.load_tool is None else ["--load", session.load_tool.command.shareable]
     if session.is_embedded:
         cluster.append("--sim")
         for flag, text in map(shlex.split, session.simulator_options):

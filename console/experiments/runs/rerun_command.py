@@ -45,7 +45,7 @@ def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str
     if experiment.max_targets > 1:
         words.append(f"--limit {experiment.max_targets}")
     if harness.session.load_tool is not None:
-        words.append(f"--load {shlex.quote(harness.session.load_tool.command.redacted)}")
+        words.append(f"--load {shlex.quote(harness.session.load_tool.command.shareable)}")
     return " ".join([*words, *list_application_options(harness.session.application.settings)])
 
 

@@ -62,7 +62,7 @@ async def run_with_load_tool(
             await start_load_tool(harness, emit)
         except LoadToolError as error:
             return Refusal(RefusalCode.NO_LOAD, str(error))
-        emit("load", tool.command.redacted)
+        emit("load", tool.command.shareable)
         await run()
     finally:
         tool.repeats = False

@@ -134,7 +134,7 @@ class LoadToolController:
             pd_endpoints = await self._wait_for_pd_endpoints()
         except NotReadyError as error:
             raise LoadToolError("PD is not responding") from error
-        await actor.record_action("load", on=True, command=self.command.redacted)
+        await actor.record_action("load", on=True, command=self.command.shareable)
         return {PD_VARIABLE: ",".join(pd_endpoints), **build_sql_variables(sql_address)}
 
     async def _check_sql_endpoint(self, lab: Lab, address: str) -> None:

@@ -96,7 +96,7 @@ async def _list_evictions(harness: RunHarness) -> list[str]:
 def describe_workload(harness: RunHarness) -> str:
     tool = harness.session.load_tool
     if tool is not None:
-        return tool.command.without_time_limit().redacted
+        return tool.command.without_time_limit().shareable
     return find_running_workload(harness) or "the built-in workload"
 
 

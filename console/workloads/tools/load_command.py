@@ -7,6 +7,7 @@ import copy
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from itertools import takewhile
 from pathlib import PurePath
 
@@ -16,6 +17,7 @@ from console.util.secrets import redact_secrets
 from console.workloads.app.command_line import clean_pasted_command, find_shell_mistake
 
 from .load_passwords import LoadPasswords
+from .unknown_arguments import UnknownArguments
 
 MAX_COMMAND_LENGTH = 8000
 MAX_NAME_LENGTH = 24
@@ -28,6 +30,7 @@ _REPORT_FLAGS_BY_TOOL = {
 _UNLIMITED_TIME_BY_TOOL = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
 # The tool is a child process of these, so it ends with the console. `kubectl exec` or `ssh` would leave it running.
 _LOCAL_WRAPPERS = {"env", "nice", "ionice", "chrt", "taskset", "numactl", "stdbuf", "timeout", "time", "nohup", "exec"}
+_REMOTE_LAUNCHERS = {"kubectl", "docker", "podman", "ssh", "sudo"}
 _SHELLS = {"sh", "bash", "dash", "zsh"}
 _PROGRAM_NAME = re.compile(r"[A-Za-z./~][^=]*")
 _VARIABLE_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
@@ -67,6 +70,19 @@ class LoadCommand:
         """The command with recognized secrets redacted. Only the syntax of the load tools is fully known."""
         words = shlex.split(self._passwords.masked_command)
         return " ".join(_quote_word(redact_secrets(self.redact(word))) for word in words)
+
+    @property
+    def shareable(self) -> str:
+        """Like `redacted`, but also without the arguments of unknown programs. Use it for whatever is stored."""
+        return " ".join(map(_quote_word, _find_unknown_arguments(shlex.split(self.redacted)).masked_words))
+
+    @cached_property
+    def _unknown_arguments(self) -> UnknownArguments:
+        return _find_unknown_arguments(self.words)
+
+    def redact_output(self, line: str) -> str:
+        """Return a line of the tool's output without the values that `shareable` omits."""
+        return self._unknown_arguments.redact(self.redact(line))
 
     @property
     def summary(self) -> str:
@@ -126,6 +142,19 @@ class LoadCommand:
         lacks_interval = options.isdisjoint({"--report-interval", "--config-file"})
         is_setup = "prepare" in self.words or "cleanup" in self.words
         return is_sysbench and (lacks_interval or is_setup or "--report-interval=0" in self.words)
+
+
+def _find_unknown_arguments(words: Sequence[str]) -> UnknownArguments:
+    return UnknownArguments(words, _has_known_syntax)
+
+
+def _has_known_syntax(words: Sequence[str]) -> bool:
+    """Return whether a simple command runs a known load tool, directly or through a known launcher."""
+    names = [PurePath(word).name for word in words if not _VARIABLE_ASSIGNMENT.match(word)]
+    if names[:2] == ["tiup", "bench"]:
+        return True
+    known_programs = {*_REPORT_FLAGS_BY_TOOL, *_LOCAL_WRAPPERS, *_REMOTE_LAUNCHERS}
+    return bool(_find_tool(list(_flatten(words)))) and not known_programs.isdisjoint(names[:1])
 
 
 def _quote_word(word: str) -> str:

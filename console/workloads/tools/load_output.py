@@ -47,14 +47,15 @@ class LoadOutput:
         if self._is_closed:
             return
         line = strip_line(line)
+        has_worker_failed = _WORKER_FAILED.match(line) is not None
         if not is_throughput_report(line):
-            line = self._command.redact(line)
+            line = self._command.redact_output(line)
         elif self.worker_failed.is_set():
             return  # This report reflects the lost worker, not the cluster's state.
         elif not self.has_reported:
             self.has_reported = True
             self._on_first_report()
-        if _WORKER_FAILED.match(line):
+        if has_worker_failed:
             self.worker_failed.set()
         self._is_summing_up = self._is_summing_up or is_last_word(line)
         if not self._is_summing_up and not _GO_STACK_FRAME.match(line):
