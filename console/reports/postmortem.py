@@ -239,5 +239,5 @@ def _is_impact_unknown(case: PostmortemCase) -> bool:
 
 def _build_sources(case: PostmortemCase) -> list[Template]:
     ticket = case.ticket
-    rows = (("Ticket", ticket.id), ("Recording", ticket.describe_record()), ("Run", ticket.run))
+    rows = (("Ticket", ticket.id), ("Recording", ticket.describe_record().rpartition("/")[2]), ("Run", ticket.run))
     return [t"## Sources", build_list(t"{name}: `{text}`" for name, text in rows if text)]

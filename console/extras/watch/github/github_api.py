@@ -17,6 +17,7 @@ from console.util.input import caps
 from console.util.input.secret_reference import resolve_secret
 from console.util.input.shapes import read_list, read_mapping
 from console.util.own_process import describe_operator
+from console.util.private_text import hide_directories
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets
 
@@ -24,6 +25,7 @@ MAX_BODY_LENGTH = 60_000  # characters; GitHub's limit is 65,536
 PAGE_ITEMS = 100
 MAX_PAGES = 30  # GitHub lists at most 3,000 files per pull request
 _MENTION_SIGN = re.compile(r"(?<![\w`])@(?=\w)")  # escaped so that names in logs do not trigger notifications
+_WORD_WITH_SLASH = re.compile(r"(?<!\S)\S*/\S*")
 
 
 def request_github(settings: GitHubSettings, token: str, method: str, path: str, body: Any = None) -> Any:
@@ -51,13 +53,21 @@ def prepare_text(text: str) -> str:
 
 
 def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> str:
-    """Open an issue and return its URL. This call blocks. Raises ApiError on failure."""
-    issue = {"title": clean_line(title, 250), "body": prepare_text(body)}
+    """Open an issue without local directory names, and return its URL. This call blocks. Raises ApiError on failure."""
+    body = _WORD_WITH_SLASH.sub(lambda match: _hide_escaped_directories(match[0]), body)
+    issue = {"title": clean_line(hide_directories(title), 250), "body": prepare_text(body)}
     answer = read_mapping(request_github(settings, token, "POST", "issues", issue))
     issue_url = clean_line(answer.get("html_url") or "", 300)
     if not issue_url:
         raise ApiError("the response contains no issue URL")
     return issue_url
+
+
+def _hide_escaped_directories(word: str) -> str:
+    """Shorten a local path in Markdown, where an escape such as `\\_` would hide the rest of it from the search."""
+    plain = re.sub(r"\\([_~+.@-])", r"\1", word)
+    hidden = hide_directories(plain)
+    return word if hidden == plain else hidden
 
 
 async def open_ticket_issue(db: Database, settings: GitHubSettings, ticket: str) -> tuple[str, str]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.extras.watch.github.github_api import open_ticket_issue
+from console.extras.watch.github.github_api import open_issue, open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError
@@ -48,6 +48,17 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
     assert request.body["body"].startswith("# Post-mortem of T1")
     assert "@ops" not in request.body["body"]  # The narrative's mention must not notify anyone on GitHub.
     assert [entry.text for entry in await tickets.list_entries(db, "T1") if entry.what == "issue"] == [ISSUE_URL]
+
+
+def test_issue_names_no_local_directory() -> None:
+    api = LocalHttp(baseline=LocalResponse(201, {"html_url": ISSUE_URL}))
+    body = r"| /home/ann\_lee/lab/tikv.log | `/home/ann_lee/a.toml` (file:///home/ann_lee/b) and GET /pd/api/v1 |"
+    with serve_http(api) as url:
+        open_issue(GitHubSettings("ann/shop", api=url), "token", "/home/ann_lee/lab is full", body)
+    assert api.asked[0].body == {
+        "title": "…/lab is full",
+        "body": "| …/tikv.log | `…/a.toml` (…/b) and GET /pd/api/v1 |",
+    }
 
 
 async def test_issue_failure_is_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
