@@ -255,7 +255,7 @@ class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
     # The alert sources. `runs` sends the report of every finished experiment.
     sources: list[Literal["incidents", "github", "runs"]] = msgspec.field(default_factory=lambda: ["incidents"])
     quiet: str = ""  # quiet hours in local time (`22:00-07:00`), when only critical alerts are sent
-    per_hour: int = 20  # maximum number of messages per hour
+    per_hour: int = 20  # maximum number of noncritical alerts per hour; the others wait
     unacknowledged: float = 0  # report an incident only if it is still unacknowledged after this many minutes
 
 

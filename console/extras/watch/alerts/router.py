@@ -6,7 +6,7 @@ import asyncio
 import logging
 import threading
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from datetime import datetime
 
@@ -15,7 +15,6 @@ from msgspec import Struct, field
 from console.settings import AlertRoute
 from console.storage.watch_news import UnsentAlert
 from console.util.safe_output import clean_line
-from console.util.structs import replace
 
 from .alert import INCIDENT_SOURCE, Alert, Phase, RouteError, resolve_address, should_send
 from .delivery import DeliveryError, deliver_alert
@@ -107,8 +106,16 @@ def _needs_tracking(alert: Alert) -> bool:
     return alert.severity == "critical" and alert.phase is not Phase.OVER
 
 
+def _replaces(alert: Alert, waiting: Alert) -> bool:
+    """Return whether an alert makes an earlier one with the same key obsolete."""
+    return alert.has_end and (waiting.phase is Phase.CHANGED or _needs_tracking(alert))
+
+
 class RouteQueue:
     """Delivers the queued alerts for one route in order, retrying with exponential backoff.
+
+    Alerts that are subject to the rate limit stay queued until the route has capacity. Alerts about other
+    incidents pass them.
 
     Args:
         send: Blocking function that delivers one alert. It raises DeliveryError on failure.
@@ -123,6 +130,7 @@ class RouteQueue:
         self._backoff_s = 0.0
         self._next_attempt_at = 0.0  # Unix seconds
         self._send_lock = asyncio.Lock()
+        self._sent_at = deque[float]()  # Unix times of the deliveries that count toward the rate limit
         self.error = ""  # the last error, or empty if the route is working
 
     async def run(self) -> None:
@@ -138,11 +146,24 @@ class RouteQueue:
             if lock is None:
                 return
             try:
+                waiting_by_key = defaultdict[str, list[QueuedAlert]](list)
                 for queued_alert in await asyncio.to_thread(self._outbox.list_alerts, self._route.name):
+                    waiting = waiting_by_key[queued_alert.alert.key]
+                    while waiting and _replaces(queued_alert.alert, waiting[-1].alert):
+                        await asyncio.to_thread(self._outbox.remove_alert, waiting.pop())
+                    must_follow = bool(waiting) and queued_alert.alert.has_end
+                    if must_follow or (queued_alert.is_limited and self._has_reached_limit()):
+                        waiting.append(queued_alert)
+                        continue
                     if time.time() < self._next_attempt_at or not await self._try_delivery(queued_alert):
                         return
             finally:
                 lock.close()
+
+    def _has_reached_limit(self) -> bool:
+        while self._sent_at and self._sent_at[0] < time.time() - HOUR_S:
+            self._sent_at.popleft()
+        return len(self._sent_at) >= self._route.per_hour
 
     async def _try_delivery(self, queued_alert: QueuedAlert) -> bool:
         """Try to deliver one alert, and return whether it has left the queue: delivered, or rejected permanently."""
@@ -154,6 +175,8 @@ class RouteQueue:
             if is_permanent:
                 await asyncio.to_thread(self._outbox.remove_alert, queued_alert)
             return is_permanent
+        if queued_alert.is_limited:
+            self._sent_at.append(time.time())
         self._record_success(queued_alert.alert)
         await asyncio.to_thread(self._outbox.remove_alert, queued_alert)
         return True
@@ -179,8 +202,6 @@ class RouteQueue:
 class _RouteState(Struct):
     route: AlertRoute
     queue: RouteQueue
-    sent: deque[float] = field(default_factory=deque)  # Unix timestamps of recent alerts
-    omitted: int = 0  # alerts dropped by the rate limit since the last one sent
 
 
 class AlertRouter:
@@ -229,29 +250,25 @@ class AlertRouter:
                     skip_reasons.append(f"{name} filters it out")
                 elif route_state.route.unacknowledged:
                     is_routed = True  # an escalation route sends it later, unless the ticket is acknowledged in time
-                elif _has_reached_limit(route_state):
-                    route_state.omitted += 1
-                    skip_reasons.append(f"{name} reached its limit of {route_state.route.per_hour} messages per hour")
                 else:
                     is_routed = True
-                    self.queue_for_route(name, alert)
+                    self.queue_for_route(name, alert, is_limited=alert.severity != "critical")
             if not is_routed:
                 self.tracker.report_unrouted(alert, "; ".join(skip_reasons) or "no route is defined")
 
-    def queue_for_route(self, name: str, alert: Alert) -> None:
-        """Queue an alert for one route, bypassing its filters and rate limit."""
-        route_state = self._route_states.get(name)
-        if route_state is None:
+    def queue_for_route(self, name: str, alert: Alert, *, is_limited: bool = False) -> None:
+        """Queue an alert for one route, bypassing its filters.
+
+        Args:
+            is_limited: Whether the alert is subject to the route's rate limit.
+        """
+        if name not in self._route_states:
             return  # the route was removed from the settings after a previous watch used it
         with self._lock:
             if alert.phase is not Phase.OVER and alert.has_end and alert.source == INCIDENT_SOURCE:
                 self._register.record_delivery(alert.key, name)
             self.tracker.add_route(alert, name)
-            route_state.sent.append(time.time())
-            if route_state.omitted:
-                alert = replace(alert, text=f"{alert.text}\n({route_state.omitted} earlier alerts were not sent.)")
-                route_state.omitted = 0
-            self.outbox.add_alert(name, alert)
+            self.outbox.add_alert(name, alert, is_limited=is_limited)
 
     async def run(self) -> None:
         """Deliver alerts until canceled. Routes run concurrently, so a slow route does not delay the others."""
@@ -262,9 +279,3 @@ class AlertRouter:
     async def deliver_due(self) -> None:
         """Make one attempt to deliver all pending alerts."""
         await asyncio.gather(*(route_state.queue.deliver_due() for route_state in self._route_states.values()))
-
-
-def _has_reached_limit(route_state: _RouteState) -> bool:
-    while route_state.sent and route_state.sent[0] < time.time() - HOUR_S:
-        route_state.sent.popleft()
-    return len(route_state.sent) >= route_state.route.per_hour

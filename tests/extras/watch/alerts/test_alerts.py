@@ -325,27 +325,49 @@ async def test_unwritable_disk_loses_no_alert(tmp_path: Path, monkeypatch: pytes
     assert [alert.key for alert in sent] == ["s/i1"]
 
 
-async def test_flood_is_throttled_and_reported_and_every_end_is_sent(tmp_path: Path) -> None:
-    """Only two of five alerts fit the hourly limit. Their resolutions are exempt from it; the other three need none."""
-    sent: list[Alert] = []
-    router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, alert: sent.append(alert))
-    for n in range(5):
-        router.queue_alert(build_alert(key=f"s/{n}"))
-    for n in range(5):
-        router.queue_alert(build_alert(Phase.OVER, key=f"s/{n}"))
-    for _ in range(6):
-        await router.deliver_due()
+async def test_rate_limit_delays_and_merges_warnings_but_not_critical_alerts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[tuple[str, str]] = []
 
-    assert [(alert.key, alert.phase.value) for alert in sent] == [
-        ("s/0", "began"), ("s/1", "began"), ("s/0", "over"), ("s/1", "over"),
-    ]  # fmt: skip
-    assert "3 earlier alerts were not sent" in sent[2].text
+    def create_router() -> AlertRouter:
+        route = AlertRoute("ops", "x", severity="warning", per_hour=2)
+        return AlertRouter([route], Outbox(tmp_path), lambda _, alert: sent.append((alert.key, alert.phase.value)))
+
+    router = create_router()
+    for key in "abcde":
+        router.queue_alert(build_alert(severity="warning", key=key))
+    await router.deliver_due()
+    router.queue_alert(build_alert(key="quorum"))
+    router.queue_alert(build_alert(Phase.CHANGED, key="c"))  # It becomes critical while it waits.
+    for _ in range(3):
+        router.queue_alert(build_alert(Phase.CHANGED, severity="warning", key="e"))
+    for key in "ad":
+        router.queue_alert(build_alert(Phase.OVER, severity="warning", key=key))
+    await router.deliver_due()
+    assert sent == [("a", "began"), ("b", "began"), ("quorum", "began"), ("c", "changed"), ("a", "over")]
+
+    sent.clear()
+    monkeypatch.setattr(router_module, "HOUR_S", -1.0)  # An hour passes after each alert.
+    await create_router().deliver_due()  # The delayed alerts also survive a restart.
+    assert sent == [("d", "began"), ("e", "began"), ("e", "changed"), ("d", "over")]
+
+
+def test_critical_alert_outlasts_a_long_outage_and_a_full_outbox(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("console.extras.watch.alerts.outbox.MAX_ALERTS", 2)
+    outbox = Outbox(tmp_path)
+    outbox.add_alert("ops", replace(build_alert(key="quorum"), at=time.time() - 7 * 3600))
+    for key in "abc":
+        outbox.add_alert("ops", build_alert(severity="warning", key=key))
+    assert [each.alert.key for each in outbox.list_alerts("ops")] == ["quorum", "c"]
 
 
 async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
-    """Alerts expire after six hours. Unreadable outbox files are removed too."""
+    """Noncritical alerts expire after six hours. Unreadable outbox files are removed too."""
     outbox = Outbox(tmp_path)
-    outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
+    outbox.add_alert("ops", replace(build_alert(severity="warning"), at=time.time() - 7 * 3600))
     (tmp_path / "outbox" / "0-damaged.json").write_text("{")
     router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda *_: pytest.fail("an expired alert was sent"))
     await router.deliver_due()
@@ -389,10 +411,9 @@ async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch
     [
         ([], ["no route is defined"]),
         ([AlertRoute("ops", "x", components=("pd*",))], ["ops filters it out"]),
-        ([AlertRoute("ops", "x", per_hour=0)], ["ops reached its limit of 0 messages per hour"]),
         ([AlertRoute("lead", "x", unacknowledged=15), AlertRoute("ops", "x", kinds=("stop",))], []),
     ],
-    ids=["no route", "filtered out", "rate limited", "an escalation route will send it later"],
+    ids=["no route", "filtered out", "an escalation route will send it later"],
 )
 def test_unrouted_critical_alert_is_tracked(routes: list[AlertRoute], reasons: list[str], tmp_path: Path) -> None:
     router = AlertRouter(routes, Outbox(tmp_path), lambda *_: None)
