@@ -26,6 +26,7 @@ from console.monitor.observe.supervised_source import HEALTH_REPEAT_S
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
+from console.storage.runs import store_start
 from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
@@ -142,6 +143,8 @@ async def _should_keep_history(options: Options, actor: Actor, lab: Lab) -> bool
 
 
 async def _prune_recordings(options: Options, db: Database) -> None:
+    with contextlib.suppress(StorageError):  # A full disk must not prevent the deletion.
+        await store_start(db)
     with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
         uses = await read_record_uses(db)
         await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, uses)

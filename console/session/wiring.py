@@ -6,6 +6,7 @@ from console.model.component import Role
 from console.model.incidents.diagnosis import DiagnosisRun
 from console.model.observation import Observation
 from console.model.session.session_events import DiagnosisDone, Noted
+from console.model.view import Mode
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.observe.plan import Sources
 from console.monitor.observe.supervised_source import Tasks
@@ -25,6 +26,7 @@ from .diagnosis.sql_tool import SqlTool
 from .fault_records.impact import align_ended_incidents
 from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
+from .history.evidence import holds_evidence
 from .history.lookups import Lookups
 from .history.ticket_writer import TicketWriter
 from .history.tickets import Tickets
@@ -140,6 +142,13 @@ def build_session(resources: SessionResources) -> Session:
     deciding_tests = DecidingTests(
         pipeline, sources.directory, inspector.inspect_component, changes.note_change, tasks.start
     )
+
+    if recording is not None and resources.mode is Mode.LIVE:
+        recording.keep_parts(
+            lambda start, end: holds_evidence(
+                start, end, pipeline.diagnosed, tracker.records, pipeline.cluster.consistency
+            )
+        )
 
     session = Session(
         resources=resources,

@@ -1,9 +1,10 @@
-"""Stores finished experiment runs. Each run has one row, which is never modified."""
+"""Stores finished experiment runs, one immutable row each, and finds the recordings that stored data needs."""
 
 from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Mapping
 from sqlite3 import Connection, Row
 from typing import Any, cast
@@ -18,6 +19,10 @@ from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 from .database import Database
 
 FOLDER = "experiments"  # in the data directory, with one subdirectory per run
+# The start time is in the 32-bit `application_id` header field, in seconds since this Unix time. A table would need a
+# new schema version, which consoles and watchdogs that are still running could not open.
+_EPOCH = 1_500_000_000
+_FIRST_ROW = "SELECT min(at) FROM (SELECT min(at_wall) AS at FROM audit UNION ALL SELECT min(began_wall) FROM watched)"
 
 
 async def list_record_uses(db: Database) -> dict[str, bool]:
@@ -34,6 +39,22 @@ async def list_record_uses(db: Database) -> dict[str, bool]:
         " WHERE record != '' GROUP BY record ORDER BY 2"  # A moved data directory gives one name two paths.
     )
     return {record.rpartition("/")[2]: bool(is_needed) for record, is_needed in rows}
+
+
+async def read_complete_since(db: Database) -> float:
+    """Return the Unix time since which the database has seen every use of a recording. Raises StorageError."""
+    ((stored_start,),) = await db.fetch_rows("PRAGMA application_id")
+    ((last_damage,),) = await db.fetch_rows("SELECT coalesce(max(at_wall), 0) FROM damages")
+    if stored_start:
+        return float(max(_EPOCH + stored_start, last_damage))
+    ((first_row,),) = await db.fetch_rows(_FIRST_ROW)
+    return float(max(first_row or time.time(), last_damage))
+
+
+async def store_start(db: Database) -> None:
+    """Store when the database began, if that is missing. Call this before a recording begins. Raises StorageError."""
+    if not (await db.fetch_rows("PRAGMA application_id"))[0][0]:
+        await db.execute(f"PRAGMA application_id = {int(await read_complete_since(db)) - _EPOCH}")
 
 
 class StoredRun(Struct, frozen=True):

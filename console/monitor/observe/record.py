@@ -314,7 +314,8 @@ def _parse_header(path: Path, line: bytes) -> dict[str, Any]:
 class RecordWriter:
     """Writes a session's recording to private (0600), size-limited files.
 
-    The writer starts a new numbered part at `max_bytes`. It keeps the first part and the newest `max_parts`.
+    The writer starts a new numbered part at `max_bytes`. It keeps the first part, the newest `max_parts`, and those for
+    whose start and end time `is_needed` is true, either when the part is complete or when it would be deleted.
     """
 
     def __init__(
@@ -333,6 +334,9 @@ class RecordWriter:
         self._size = 0
         self._line_count = 0
         self.closed_part: Callable[[Path], None] = lambda _: None  # called with each completed part
+        self.is_needed: Callable[[float, float], bool] = lambda _start, _end: False
+        self._part_start = 0.0
+        self._unneeded_spans: dict[int, tuple[float, float]] = {}  # by part number
         self._stream: IO[bytes] | None = None
         self._open_part()
 
@@ -346,9 +350,20 @@ class RecordWriter:
         self._line_count = 0
         self._write_line(msgspec.json.encode({**self._header, "part": self._part}))
 
+    def _rotate(self, t: float) -> None:
+        self.close()
+        closed_path = self._part_path
+        if self._part and not self.is_needed(self._part_start, t):
+            self._unneeded_spans[self._part] = (self._part_start, t)
+        self._part_start = t
+        self._part += 1
+        self._open_part()
+
         expired_part = self._part - self._max_parts
-        if expired_part >= 1:
+        span = self._unneeded_spans.pop(expired_part, None)
+        if span is not None and not self.is_needed(*span):
             find_file(self._build_part_path(expired_part)).unlink(missing_ok=True)
+        self.closed_part(closed_path)
 
     def _build_part_path(self, part: int) -> Path:
         if part == 0:
@@ -373,11 +388,7 @@ class RecordWriter:
         line = {"t": round(obs.t, TIME_DIGITS), "src": obs.src, "kind": obs.kind, "data": obs.data}
         self._write_line(msgspec.json.encode(line, enc_hook=str))
         if self._size >= self._max_bytes or self._line_count >= caps.RECORD_PART.most_items - 1:
-            self.close()
-            closed_path = self._part_path
-            self._part += 1
-            self._open_part()
-            self.closed_part(closed_path)
+            self._rotate(obs.t)
 
     def flush(self) -> None:
         """Flush buffered lines to the OS."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from pathlib import Path
 
 import msgspec
 
@@ -21,6 +22,7 @@ from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
 from console.model.session.session_api import RefusedError
 from console.model.session.session_events import Noted
+from console.model.view import Mode
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 from console.workloads.consistency.config import (
@@ -28,6 +30,7 @@ from console.workloads.consistency.config import (
     RunningClient,
     build_config,
     create_run_name,
+    mark_violation,
     remove_old_histories,
 )
 from console.workloads.consistency.consent import count_ranges, preview_check
@@ -121,8 +124,12 @@ class CheckController(ClientController[CheckState]):
         self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
 
     async def _follow(self, process: RunningClient[CheckState]) -> None:
+        is_kept = False
         try:
             async for state in process.follow_states():
+                if state.analysis.verdict is Verdict.VIOLATED and state.history and not is_kept:
+                    is_kept = True
+                    await self._keep_evidence(Path(state.history))
                 self._report_wait(state.waiting)
                 self._pass_on(state)
             if self.state is not None and self.state.is_running:
@@ -130,6 +137,15 @@ class CheckController(ClientController[CheckState]):
                 await self.remove_abandoned_keys()
         finally:
             self._has_begun.set()
+
+    async def _keep_evidence(self, history: Path) -> None:
+        resources = self._resources
+        recording = resources.recording if resources.mode is Mode.LIVE else None
+        try:
+            await asyncio.to_thread(mark_violation, history, recording.path.name if recording else "")
+        except OSError as error:
+            text = f"failed to exempt the history from expiry; copy it elsewhere: {error}"
+            self._emit(Noted(resources.clock.now(), "check", text, "warn"))
 
     def _pass_on(self, state: CheckState) -> None:
         now = self._resources.clock.now()

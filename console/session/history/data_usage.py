@@ -39,7 +39,7 @@ def _describe_usage(folder: Path, settings: RecordSettings, uses: RecordUses) ->
     if not kept:
         return DoctorCheck(CHECK_NAME, ok=True, message=message)
     recordings = f"{pluralize(len(kept), 'recording')} ({format_size(sum(kept))})"
-    message += f"; results and tickets keep {recordings} beyond the [record] limits"
+    message += f"; results, tickets or a replaced database keep {recordings} beyond the [record] limits"
     days = math.ceil(settings.days)
     command = f"find {shlex.quote(str(folder))} -name '*.jsonl*' -mtime +{days - 1} -delete"
     remedy = f"to delete those older than {pluralize(days, 'day')}, close all consoles and run: {command}"

@@ -21,7 +21,7 @@ from console.monitor.observe.record import PACKED_SUFFIX, RecordWriter, find_fil
 from console.storage.folder import is_in_use
 from console.util.data_folder import make_private_folder
 
-from .retention import EXPIRES_FIELD, measure_parts
+from .retention import EXPIRES_FIELD, format_stamp, measure_parts
 
 LOG = logging.getLogger(__name__)
 FRESH_S = 600.0  # a recording that changed this recently is not compressed
@@ -92,7 +92,7 @@ class Recording:
 
     def __init__(self, folder: Path, name: str, header: dict[str, Any], *, megabytes: int) -> None:
         make_private_folder(folder)
-        stamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
+        stamp = format_stamp(time.time())
         self.path = _find_free_path(folder, f"{stamp}-{_UNSAFE_CHARACTERS.sub('_', name)[:MAX_NAME_LENGTH]}")
         header = {EXPIRES_FIELD: True, **header, "dense": True, "ticks": True}
         self._writer: RecordWriter | None = RecordWriter(self.path, header, max_bytes=megabytes * 1_000_000)
@@ -119,6 +119,11 @@ class Recording:
                 self._flushed = obs.t
         except (OSError, TypeError, ValueError) as error:
             self._end_recording(f"recording stopped: {error}")
+
+    def keep_parts(self, is_needed: Callable[[float, float], bool]) -> None:
+        """Exempt the parts from rotation for whose start and end time `is_needed` is true."""
+        if self._writer is not None:
+            self._writer.is_needed = is_needed
 
     def _compress_part(self, part: Path) -> None:
         lock = compress_part(part)

@@ -17,7 +17,8 @@ from console.settings import RecordSettings
 from console.storage import Database
 from console.storage.checklists import list_real_recordings
 from console.storage.folder import is_in_use
-from console.storage.runs import list_record_uses
+from console.storage.runs import list_record_uses, read_complete_since
+from console.workloads.consistency.config import list_violation_recordings
 
 RECORD_FOLDER = "records"  # in the data directory
 DAY_S = 86_400.0
@@ -28,8 +29,9 @@ MAX_HEADER_BYTES = 4096
 class RecordUses(NamedTuple):
     """The file names of the recordings that stored data refers to."""
 
-    needed: Collection[str] = ()  # by a saved result, or an open or annotated ticket, of a real cluster
+    needed: Collection[str] = ()  # by a violation, a saved result, or an open or annotated ticket, of a real cluster
     referenced: Collection[str] = ()  # by any ticket or run
+    complete_since: float = 0.0  # Unix seconds; the uses of a recording that began earlier are unknown
 
 
 class OldRecord(NamedTuple):
@@ -44,9 +46,14 @@ async def read_record_uses(db: Database) -> RecordUses:
     """Raises StorageError and OSError."""
     is_needed_by_name = await list_record_uses(db)
     results = await asyncio.to_thread(list_real_recordings, db.path.parent)
-    return RecordUses(
-        {*results, *(name for name, is_needed in is_needed_by_name.items() if is_needed)}, is_needed_by_name
-    )
+    violations = await asyncio.to_thread(list_violation_recordings, db.path.parent)
+    needed = {*results, *violations, *(name for name, is_needed in is_needed_by_name.items() if is_needed)}
+    return RecordUses(needed, is_needed_by_name, await read_complete_since(db))
+
+
+def format_stamp(wall: float) -> str:
+    """Return the start of the file name of a recording that begins at this Unix time. Stamps sort by time."""
+    return time.strftime("%Y%m%dT%H%M%S", time.gmtime(wall))
 
 
 def remove_old_records(folder: Path, settings: RecordSettings, uses: RecordUses) -> None:
@@ -73,7 +80,7 @@ def list_old_records(folder: Path, settings: RecordSettings, uses: RecordUses) -
         if exceeds_count or exceeds_age or kept_bytes > settings.total_megabytes * 1_000_000:
             parts = [folder / each for each in names]
             is_promised = name in uses.needed or (name in uses.referenced and not _may_expire(parts[0]))
-            is_kept = is_promised or is_in_use(parts[0])
+            is_kept = is_promised or name < format_stamp(uses.complete_since) or is_in_use(parts[0])
             kept_bytes -= 0 if is_kept else size
             yield OldRecord(parts, size, is_kept)
 

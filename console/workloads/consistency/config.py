@@ -29,6 +29,7 @@ from console.util.own_process import build_own_command, build_own_environment
 from console.util.structs import replace
 
 HISTORY_FOLDER = "histories"
+VIOLATION_FILE = ".violation"  # marks a history directory, and contains the name of the recording to keep with it
 MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
 IN_USE_S = 600.0  # a history modified this recently may belong to a running check
@@ -149,10 +150,23 @@ def start_check_process(config: CheckConfig) -> ClientProcess[CheckState]:
     return ClientProcess("console.workloads.consistency.process", config, CheckState)
 
 
+def mark_violation(history: Path, recording: str) -> None:
+    """Exempt a history directory and the recording with this file name from expiry. Raises OSError."""
+    (history / VIOLATION_FILE).write_text(recording, encoding="utf-8")
+
+
+def list_violation_recordings(home: Path) -> set[str]:
+    """Return the file names of the recordings that are kept with a violation. Raises OSError."""
+    markers = (home / HISTORY_FOLDER).glob(f"*/{VIOLATION_FILE}")
+    return {marker.read_text(encoding="utf-8", errors="replace") for marker in markers}
+
+
 def remove_old_histories(database: Path, settings: RecordSettings) -> None:
-    """Delete old history directories, using the same age and total size limits as for recordings. Raises OSError."""
+    """Delete old histories without a violation, using the age and total size limits for recordings. Raises OSError."""
     kept_bytes = 0
     for folder in sorted((database.parent / HISTORY_FOLDER).glob("*/"), reverse=True):
+        if (folder / VIOLATION_FILE).exists():
+            continue
         files = [path.stat() for path in folder.iterdir()]
         kept_bytes += sum(file.st_size for file in files)
         age_s = time.time() - max(file.st_mtime for file in [folder.stat(), *files])

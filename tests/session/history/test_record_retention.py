@@ -27,7 +27,9 @@ from console.settings import RecordSettings
 from console.storage import Database
 from console.storage.checklists import save_checklist
 from console.storage.database import open_database
+from console.storage.runs import store_start
 from console.storage.tickets import IncidentSnapshot, apply_act, find_ticket, record_end, record_incident
+from console.workloads.consistency.config import mark_violation, remove_old_histories
 
 DAY_S = 86_400
 
@@ -83,7 +85,9 @@ def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
     assert list_records(tmp_path) == []
 
 
-def write_old_recording(home: Path, *, is_legacy: bool = False, is_packed: bool = False) -> Path:
+async def write_old_recording(home: Path, *, is_legacy: bool = False, is_packed: bool = False) -> Path:
+    async with open_database(home) as db:
+        await store_start(db)
     recording = Recording(home / "records", "lab", {}, megabytes=1)
     recording.close()
     if is_legacy:
@@ -114,7 +118,7 @@ async def open_ticket(db: Database, path: Path, mode: str = "LIVE") -> str:
 async def test_ticket_keeps_its_recording_or_says_that_it_expired(
     tmp_path, mode, history, is_legacy, is_kept, is_packed
 ) -> None:
-    path = write_old_recording(tmp_path, is_legacy=is_legacy, is_packed=is_packed)
+    path = await write_old_recording(tmp_path, is_legacy=is_legacy, is_packed=is_packed)
     async with open_database(tmp_path) as db:
         ticket = await open_ticket(db, path, mode)
         if history != "open":
@@ -129,7 +133,7 @@ async def test_ticket_keeps_its_recording_or_says_that_it_expired(
 
 @pytest.mark.parametrize("mode", ["LIVE", "SIMULATED"])
 async def test_saved_result_of_a_real_cluster_keeps_its_recording(tmp_path: Path, mode: str) -> None:
-    path = write_old_recording(tmp_path)
+    path = await write_old_recording(tmp_path)
     save_checklist(
         tmp_path,
         Checklist(id="a", task=Task.CLUSTER_TEST, project="lab", mode=mode, began_wall=1.0, recording=path.name),
@@ -140,9 +144,38 @@ async def test_saved_result_of_a_real_cluster_keeps_its_recording(tmp_path: Path
     assert path.exists() == (mode == "LIVE")
 
 
+@pytest.mark.parametrize("content", [None, b"", b"not a database" * 100], ids=["deleted", "truncated", "corrupt"])
+async def test_replaced_database_deletes_only_later_recordings(tmp_path: Path, content: bytes | None) -> None:
+    if content is not None:
+        (tmp_path / "console.db").write_bytes(content)
+    folder = tmp_path / "records"
+    folder.mkdir()
+    write_records(folder, {"20200101T000000-lab": 60})
+    for _ in range(2):  # The second console must not trust the new database either.
+        async with open_database(tmp_path, repair=True) as db:
+            await write_old_recording(tmp_path)
+            remove_old_records(folder, RecordSettings(), await read_record_uses(db))
+        assert list_records(folder) == ["20200101T000000-lab"]
+
+
+@pytest.mark.parametrize("is_violated", [False, True])
+async def test_violation_keeps_its_history_and_recording(tmp_path: Path, is_violated: bool) -> None:
+    path = await write_old_recording(tmp_path)
+    history = tmp_path / "histories" / "run"
+    history.mkdir(parents=True)
+    if is_violated:
+        mark_violation(history, path.name)
+    for each in (*history.iterdir(), history):
+        set_age(each, 60 * DAY_S)
+    async with open_database(tmp_path) as db:
+        remove_old_histories(db.path, RecordSettings())
+        remove_old_records(path.parent, RecordSettings(), await read_record_uses(db))
+    assert history.exists() == path.exists() == is_violated
+
+
 async def test_doctor_prints_a_command_that_frees_the_kept_recordings(tmp_path: Path) -> None:
     home = tmp_path / "my data"
-    path = write_old_recording(home)
+    path = await write_old_recording(home)
     write_records(path.parent, {"recent": 29})
     async with open_database(home) as db:
         await open_ticket(db, path)
