@@ -7,6 +7,7 @@ has not passed fails the run.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import PurePath
 
 from msgspec import Struct
 
@@ -64,7 +65,7 @@ def evaluate_all_gates(
             Gate.MONITORING_CAPTURED,
             mandatory=False,
             passed=bool(run_ending.record),
-            message=run_ending.record or "no recording was saved",
+            message=PurePath(run_ending.record).name or "no recording was saved",
         ),
     )
 
