@@ -22,7 +22,7 @@ from tests.cli.command_tree import walk_commands
 # The options that select nothing. Every other text or path must be unambiguous and not empty.
 FREE_OPTIONS = {
     *("--action", "--approve", "--evidence", "--mode", "--participants", "--since", "--size", "--topic", "--without"),
-    *("-X", "-d"),
+    *("--change", "-X", "-d"),
 }
 PATH_WORDS = re.compile(r"FILE|DIR|PATH|\.cast")
 # These may also be a library name or a question, so they are expanded when they are looked up.
