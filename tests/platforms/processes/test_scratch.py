@@ -7,6 +7,7 @@ that destroys data rebuilds the lab. `inject` and `revert` assert success, and `
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import json
 import os
@@ -40,6 +41,7 @@ from console.model.fault import InjectionRequest
 from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
+from console.platforms.processes import confinement
 from console.platforms.processes.scratch import scratch_programs
 from console.platforms.processes.scratch.scratch_host import ProcessScratchHost
 from console.platforms.processes.scratch.scratch_lab import ScratchLab
@@ -319,15 +321,36 @@ def test_down_fails_on_corrupt_lab_record(capsys: pytest.CaptureFixture[str]) ->
     assert "lab.json is corrupt" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("uid", "warning_count"), [(0, 1), (1000, 0)], ids=["root", "regular user"])
-async def test_root_is_warned(monkeypatch: pytest.MonkeyPatch, uid: int, warning_count: int) -> None:
-    monkeypatch.setattr(os, "geteuid", lambda: uid)
-    record = ScratchRecord(name="", platform="", spec=ScratchSpec(), ports={}, programs={}, address="")
-    lines = []
+async def test_root_needs_landlock(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(confinement, "is_supported", lambda: False)
+    monkeypatch.setattr(os, "geteuid", lambda: OWNER_UID)
+    assert await ProcessScratchHost().choose_place("scratch-000000", ScratchSpec(), str(programs))
 
-    await ProcessScratchHost().prepare(record, lines.append, stall_s=60)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    with pytest.raises(PlatformError, match="requires Landlock"):
+        await ProcessScratchHost().choose_place("scratch-000000", ScratchSpec(), str(programs))
 
-    assert sum("run as root" in line for line in lines) == warning_count
+
+@pytest.mark.thorough
+@pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
+async def test_root_server_writes_only_in_its_lab(programs: Path, tmp_path: Path) -> None:
+    new_file, old_file = tmp_path / "new", tmp_path / "old"
+    old_file.write_text("kept")
+
+    def check_confinement() -> None:
+        assert write_file(record, "inside").exists()
+        for file in (new_file, old_file):
+            with contextlib.suppress(httpx.HTTPError):
+                write_file(record, str(file))
+        assert not new_file.exists()
+        assert old_file.read_text() == "kept"
+
+    async with open_scratch(programs) as (session, record):
+        check_confinement()
+        for _ in range(2):  # A restarted server passes its confinement on.
+            await inject(session, "kill", "tikv0")
+            await revert(session)
+            check_confinement()
 
 
 @pytest.mark.thorough

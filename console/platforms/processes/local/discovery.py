@@ -24,6 +24,7 @@ from msgspec import Struct
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
 from console.model.servers.domains import LabelPairs
+from console.platforms.processes import confinement
 from console.platforms.processes.users import User, read_as
 from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
@@ -45,6 +46,7 @@ KEPT_VARIABLES = (
     *("PATH", "HOME", "TZ", "LD_LIBRARY_PATH", "MALLOC_CONF", "RUST_BACKTRACE"),
     *("GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "PD_SERVICE_MODE"),
 )
+_RESTART_VARIABLES = (*KEPT_VARIABLES, confinement.FOLDER_VARIABLE)
 _PLAYGROUND_PATTERN = re.compile(r"(?:tiup-)?playground(-ng)?")
 _SERVER_PROGRAMS = tuple(itertools.chain.from_iterable(role.traits.programs for role in SERVER_ROLES))
 _PROGRAM_PATTERN = re.compile("|".join(_SERVER_PROGRAMS).encode())
@@ -347,7 +349,7 @@ def _read_launch_context(process: psutil.Process) -> _LaunchContext:
     program = ""
     folder = ""
     with contextlib.suppress(psutil.AccessDenied, PermissionError):
-        environment = {name: value for name, value in process.environ().items() if name in KEPT_VARIABLES}
+        environment = {name: value for name, value in process.environ().items() if name in _RESTART_VARIABLES}
         outputs = _read_outputs(process)
         program = process.exe()
         folder = process.cwd()  # last, because callers take it to mean that everything was readable

@@ -16,6 +16,7 @@ import psutil
 
 from console.faults.kind import ExitedAtStartError
 from console.model.platform import PlatformError
+from console.platforms.processes.confinement import FOLDER_VARIABLE, confine_script
 from console.platforms.processes.faults import control_groups
 from console.platforms.processes.users import run_as
 from console.tikv.command_line import read_flags
@@ -86,7 +87,8 @@ def start_again(server: LocalServer) -> LocalServer:
     """Start a server, and return an updated `LocalServer` with the new process. Raises PlatformError."""
     if not server.is_command_whole:
         raise PlatformError("its command contains a secret that was not saved")
-    pid = _run_as_server(server, _START, server.command[1:], joins_cgroups=True)
+    script = confine_script(_START, server.environment.get(FOLDER_VARIABLE))
+    pid = _run_as_server(server, script, server.command[1:], joins_cgroups=True)
     try:
         process = psutil.Process(int(pid))
         identity = discovery.identify_process(process)

@@ -27,6 +27,7 @@ from console.model.labs.lab_sizing import MemoryBudget, estimate_lab_memory
 from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.scratch import MEMBER_NAMES, PROXY_NAME, ScratchSpec, get_kind
 from console.monitor.observe.instance_facts import InstanceFacts
+from console.platforms.processes import confinement
 from console.platforms.processes.lab import MAX_LOG_BYTES
 from console.platforms.processes.local.discovery import KEPT_VARIABLES
 from console.platforms.processes.local.roster import remove_roster
@@ -48,8 +49,8 @@ from .scratch_programs import (
 
 RESERVED_DATA_BYTES = 6 << 30  # RLIMIT_DATA also counts thread stacks and arenas that are never touched
 END_POLL_S = 0.05
-ROOT_WARNING = (
-    "the servers run as root, and any local user can make them write files through their ports; on a shared host, "
+_NO_LANDLOCK = (
+    "servers that run as root must be confined to the lab directory, which requires Landlock (Linux 5.19); "
     "start the lab as a non-root user or with --docker"
 )
 _DATA_OPTION = re.compile(rf"--(?:data|temp)-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
@@ -64,6 +65,10 @@ _CHECK_CONFIG = '"$1" --config-check "--config=$2" "--data-dir=$3" 2>&1; rm -rf 
 # "holder" process that owns the namespace. The store accesses it through `/proc/PID/root`.
 # `unshare -Urm` creates a user namespace in which the caller is root, and a mount namespace.
 _TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
+# A confined store cannot enter `/proc/PID/root`, so root mounts the directory in place.
+_TRY_ROOT_MOUNT = "unshare -m mount -t tmpfs -o size=4k tmpfs /tmp"
+_MOUNT_IN_PLACE = 'mkdir -p "$1" && mount -t tmpfs -o size=4k tmpfs "$1" && head -c 4096 /dev/zero >"$1/filler"'
+_FULL_SUFFIX = ".full"
 
 # The holder. It mounts and fills the directory, prints its own PID, closes its output, and stays alive for as long as
 # the filler file exists. Its argument has the form `--data-dir=DIRECTORY`, so that it is killed with the lab.
@@ -94,12 +99,12 @@ class ProcessScratchHost(ScratchHost):
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
         if sys.platform != "linux":
             raise PlatformError("a bare-process scratch lab requires Linux")
+        if os.geteuid() == 0 and not confinement.is_supported():
+            raise PlatformError(_NO_LANDLOCK)
         programs = await asyncio.to_thread(find_programs, spec, folder)
         return ScratchPlace(LOCAL_SCHEME + name, programs, MemoryBudget(host_bytes=psutil.virtual_memory().total))
 
     async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
-        if os.geteuid() == 0:  # TiKV's `Backup` RPC needs no authentication, and writes to any directory.
-            emit(f"warning: {ROOT_WARNING}")
         need_bytes = estimate_lab_memory(record.spec.stores, tidb=record.spec.tidb)
         if (available := psutil.virtual_memory().available) < need_bytes:
             need = f"the lab needs about {format_size(need_bytes)} of memory with official TiKV releases"
@@ -121,6 +126,9 @@ class ProcessScratchHost(ScratchHost):
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         await asyncio.to_thread(_kill_processes, record)
+        for folder in (record.folder / DATA_FOLDER).glob(f"*{_FULL_SUFFIX}"):
+            if folder.is_mount():
+                await asyncio.to_thread(run_as, _find_owner(record), 'umount -l "$1"', [str(folder)])
         await asyncio.to_thread(remove_tree, record.folder / DATA_FOLDER)
 
     async def forget_lab(self, record: ScratchRecord) -> None:
@@ -173,16 +181,20 @@ class ProcessScratchHost(ScratchHost):
 
     async def check_full_folder(self) -> Availability:
         try:
-            await asyncio.to_thread(run_as, get_own_user(), _TRY_MOUNT)
+            await asyncio.to_thread(run_as, get_own_user(), _TRY_MOUNT if os.geteuid() else _TRY_ROOT_MOUNT)
         except PlatformError as error:
             reason = f"this user cannot mount a tmpfs in a private namespace ({error})"
             return Availability(ok=False, reason=reason, remedy="start the scratch lab as root, or with --docker")
         return Availability(ok=True)
 
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
-        folder = get_data_folder(record, f"{server}.full")
+        folder = get_data_folder(record, server + _FULL_SUFFIX)
         await self.check_data(record, server)
-        holder_pid = await asyncio.to_thread(run_as, _find_owner(record), _START_HOLDER, [str(folder), _HOLD_MOUNT])
+        owner = _find_owner(record)
+        if owner.uid == 0:
+            await asyncio.to_thread(run_as, owner, _MOUNT_IN_PLACE, [str(folder)])
+            return str(folder)
+        holder_pid = await asyncio.to_thread(run_as, owner, _START_HOLDER, [str(folder), _HOLD_MOUNT])
         return f"/proc/{int(holder_pid)}/root{folder}"
 
 
@@ -216,18 +228,23 @@ def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
 
 
 def _start_server(record: ScratchRecord, server: str) -> None:
+    owner = _find_owner(record)
+    command = build_command(record, server)
+    writable_folder = str(record.folder) if owner.uid == 0 else None
+    if writable_folder and server in record.spec.tidb_names:
+        command.append("--socket=")  # The default is in /tmp.
     data = str(get_data_folder(record, server))
     arguments = [
         data,
         str(record.folder / server),
         format_config(record, server),
-        shlex.join(build_command(record, server)),
+        shlex.join(command),
         str(get_config_file(record, server)),
     ]
     limit_bytes = record.memory.compute_store_limit(record.spec.list_chosen(server)) + RESERVED_DATA_BYTES
     run_as(
-        _find_owner(record),
-        startup_monitor.START_SCRIPT,
+        owner,
+        confinement.confine_script(startup_monitor.START_SCRIPT, writable_folder),
         arguments,
         environment=_read_kept_variables(),
         prepare=partial(_limit_memory, limit_bytes),
