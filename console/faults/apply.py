@@ -15,6 +15,7 @@ from console.util.structs import replace
 
 from .cross_platform.builtin_load import find_kind
 from .cross_platform.log_limit import shorten_logs
+from .cross_platform.online_settings import restore_online_settings
 from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .pd.admin import expect_cluster
@@ -94,6 +95,8 @@ class Applier:
             event = InjectionEvent.EFFECT_FOUND
             if kind.spec.momentary:  # It ends here, so only its marker is left.
                 event = InjectionEvent.ENDED_ITSELF
+                settings = await restore_online_settings(self._lab, read_undo(injection))
+                effect = "; ".join(filter(None, (effect, settings)))
                 injection = replace(injection, pending_until_boot=read_boot_clock())
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:

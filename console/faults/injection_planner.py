@@ -42,6 +42,7 @@ from console.util.structs import replace
 
 from .cross_platform.builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
 from .cross_platform.log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
+from .cross_platform.online_settings import ONLINE_SETTINGS, plan_online_settings
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl
 from .left_out import list_left_out
@@ -285,6 +286,8 @@ class InjectionPlanner:
         undo = {**fault_undo, **shared_undo}
         if kind.slows_store and target.role is not Role.PD:
             undo.update(await plan_release(self._lab))
+        if online_settings := await plan_online_settings(self._lab, target, guard_input):
+            undo[ONLINE_SETTINGS] = online_settings
 
         # A revert that writes to the cluster must be able to tell whether it is still the same cluster.
         restores_settings = any(key in undo for key in _SETTINGS_KEYS)

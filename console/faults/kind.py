@@ -53,6 +53,13 @@ class LogLimitPlan(TypedDict):
     snapshots: dict[str, SnapshotCount]  # pre-fault counts: applied for a target store, sent for the others
 
 
+class OnlineSettingsPlan(TypedDict):
+    """The settings of a store whose process the fault may end."""
+
+    started_at: str  # start time of the process that had them
+    packed: str  # their JSON, compressed and in Base64
+
+
 class SettingsUndo(TypedDict, total=False):
     """Cluster settings that a revert restores, independent of the fault type."""
 
@@ -70,6 +77,7 @@ class Undo(SettingsUndo):
     role: str
     host: NotRequired[str]
     is_port_blocked: NotRequired[bool]  # The store's status port did not respond before the fault either.
+    online_settings: NotRequired[OnlineSettingsPlan]
 
 
 class InstanceUndo(Undo):

@@ -63,12 +63,17 @@ async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -
             )
 
 
+async def write_settings(lab: Lab, store: InstanceFacts, values: Mapping[str, str]) -> None:
+    """Change settings, such as `gc.batch-keys`, without persisting them. Raises PlatformError."""
+    await _request_store(lab, store, "POST", "/config?persist=false", values)
+
+
 async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]]) -> None:
     """Change `raftstore` settings on the running stores without persisting them. Raises PlatformError."""
 
     async def write_store(store: InstanceFacts) -> None:
         values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
-        await _request_store(lab, store, "POST", "/config?persist=false", values)
+        await write_settings(lab, store, values)
 
     stores = await list_running(lab, by_store)
     await build_identity(lab).prove()

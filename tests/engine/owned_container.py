@@ -12,8 +12,18 @@ from tests.faults.docker.owned_cluster import OWN_WRITE_RATE, TARGET
 
 from .docker_environment import MEMORY_LIMIT, TEST_LABEL, DockerEnv
 
-# A new process has a new network namespace and new dynamic ports, as after any crash.
-RESTARTING_KINDS = ("kill", "stop", "restart", "crash-loop", "long-absence", "rolling-restart", "memory")
+# These may end the process. They are refused if the network namespace has its own settings.
+RESTARTING_KINDS = (
+    "kill",
+    "stop",
+    "restart",
+    "crash-loop",
+    "long-absence",
+    "rolling-restart",
+    "memory",
+    "disk-hang",
+    "disk-error",
+)
 QDISC_KINDS = ("bandwidth", "latency", "reorder", "duplicate", "corrupt")  # refused if the target has a root qdisc
 OWN_QDISC = "tc qdisc add dev eth0 root handle 1: tbf rate 1gbit burst 1mb latency 50ms"
 OWN_RULE = "iptables -A INPUT -i eth0 -p tcp --dport 9 -j DROP"

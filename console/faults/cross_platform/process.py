@@ -513,12 +513,15 @@ _CLASS_BY_WORD: Mapping[FaultType, type[ProcessKind]] = {
 }
 
 
-def build_process_kinds(platform: str, mechanisms: Mapping[FaultType, str]) -> list[ProcessKind]:
+def build_process_kinds(
+    platform: str, mechanisms: Mapping[FaultType, str], hooks: SignalHooks | None = None
+) -> list[ProcessKind]:
     """Return the process faults for a platform.
 
     Args:
         mechanisms: How the platform implements each fault, as shown in the preview.
     """
     return [
-        _CLASS_BY_WORD[word](FAULTS[word].with_mechanism(mechanism), platform) for word, mechanism in mechanisms.items()
+        _CLASS_BY_WORD[word](FAULTS[word].with_mechanism(mechanism), platform, hooks)
+        for word, mechanism in mechanisms.items()
     ]

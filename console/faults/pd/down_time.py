@@ -34,7 +34,7 @@ DOWN_TIME: Final = "down_time"  # the parameter name, and its key in the revert 
 MIN_DOWN_S = 40  # half of this must cover two TiKV election timeouts
 PD_SETTING = "max-store-down-time"
 # The shortened value of each store setting, as a fraction of the down time.
-_SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
+SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
 
 
 async def plan_down_time(
@@ -87,7 +87,7 @@ async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
     for store, originals in plan["stores"].items():
         by_store[store] = {
             name: _choose_shorter(originals[name], int(share * plan["seconds"]))
-            for name, share in _SHARE_BY_STORE_SETTING.items()
+            for name, share in SHARE_BY_STORE_SETTING.items()
         }
     await _write_all(lab, _choose_shorter(plan["pd"], plan["seconds"]), by_store)
 
@@ -130,7 +130,7 @@ async def _read_pd(lab: Lab) -> str:
 
 async def _read_store(lab: Lab, store: InstanceFacts) -> dict[str, str]:
     section = await read_raft_settings(lab, store)
-    return {name: _read_duration(store.service, section, name) for name in _SHARE_BY_STORE_SETTING}
+    return {name: _read_duration(store.service, section, name) for name in SHARE_BY_STORE_SETTING}
 
 
 def _read_duration(owner: str, section: Mapping[str, Any], name: str) -> str:

@@ -26,6 +26,7 @@ from console.faults.cross_platform.log_limit import (
     restore_log_limit,
     verify_log_limit,
 )
+from console.faults.cross_platform.online_settings import restore_online_settings
 from console.faults.kind import (
     Check,
     ExitedAtStartError,
@@ -253,8 +254,9 @@ async def _undo_and_verify(
     recorder.note_side_effect(await describe_eviction(lab, undo, checks))
     if failure_messages:
         return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(failure_messages), verified_messages)
+    settings = "" if is_repeat else await restore_online_settings(lab, undo)
     snapshots = "" if is_repeat else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
-    detail = "; ".join(filter(None, ("reverted and verified", snapshots)))
+    detail = "; ".join(filter(None, ("reverted and verified", settings, snapshots)))
     return await recorder.record(InjectionEvent.RECOVERED, detail, verified_messages)
 
 

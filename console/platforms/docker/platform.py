@@ -7,8 +7,9 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
-from console.faults.cross_platform.process import build_process_kinds
-from console.faults.kind import FaultKind
+from console.faults.cross_platform.process import SignalHooks, SignalPlan, build_process_kinds
+from console.faults.kind import FaultKind, InjectionSpec
+from console.faults.lab import Lab
 from console.faults.network_watch import NetworkWatch
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
@@ -28,6 +29,7 @@ from .engine import Engine, EngineError, find_endpoints
 from .engine.project import ComposeProject
 from .faults import drift, orphans
 from .faults.data import DATA_KINDS
+from .faults.interface_state import require_plain_namespace
 from .faults.network import Partition
 from .faults.overload import WORKLOAD_KINDS
 from .faults.resource import RESOURCE_KINDS
@@ -53,8 +55,18 @@ _PROCESS_MECHANISMS = {
 MISSING_KINDS: Mapping[str, str] = {
     FaultType.CLOCK_SKEW: "containers share the host clock; use Chaos Mesh on Kubernetes"
 }
+
+
+class _ContainerHooks(SignalHooks):
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
+        if ends_process:
+            assert isinstance(lab, DockerLab)
+            await require_plain_namespace(lab, target, spec.id)
+        return {}
+
+
 KINDS: tuple[FaultKind[Any, Any], ...] = (
-    *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS),
+    *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS, _ContainerHooks()),
     Partition(),
     *SHAPING_KINDS,
     *RESOURCE_KINDS,

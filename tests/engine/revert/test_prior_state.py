@@ -72,6 +72,23 @@ async def test_partition_keeps_the_interface_of_a_fragile_setting(
     assert await container.capture() == before
 
 
+@pytest.mark.parametrize(
+    ("script", "setting"),
+    [
+        pytest.param(OWN_QDISC, "qdisc", marks=pytest.mark.thorough),
+        pytest.param(OWN_RULE, "firewall rule", marks=pytest.mark.longest),
+        pytest.param(OWN_ROUTE, "static route", marks=pytest.mark.longest),
+    ],
+)
+async def test_container_with_its_own_network_settings_is_not_ended(
+    container: OwnedContainer, injector: Injector, script: str, setting: str
+) -> None:
+    await container.recreate()
+    await container.run_script(script)
+    for kind in ("kill", "restart"):
+        await check_refusal(container.lab_env, injector, kind, TARGET, "NOT_HERE", f"would lose its own {setting}")
+
+
 @pytest.mark.longest
 async def test_own_qdisc_is_not_replaced(container: OwnedContainer, injector: Injector) -> None:
     async def refuse() -> None:

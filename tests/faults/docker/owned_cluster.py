@@ -38,6 +38,7 @@ class SimulatedCluster:
         await self._configure_pd()
         for store in ("tikv0", "tikv2"):
             await self.lab_env.post(store, "/config?persist=false", {"raftstore.raft-log-gc-count-limit": "5000"})
+        await self.lab_env.post(TARGET, "/config?persist=false", {"raftstore.pd-heartbeat-tick-interval": "45s"})
 
     async def _configure_container(self) -> None:
         lab_env = self.lab_env
@@ -90,7 +91,9 @@ class SimulatedCluster:
             "paused": await lab_env.request_pd(f"{API}/schedulers?status=paused"),
             "slow store": await lab_env.request_pd(f"{API}/scheduler-config/evict-slow-store-scheduler/list"),
             "stores": stores,
-            "store settings": [(await lab_env.get(store, "/config"))["raftstore"] for store in ("tikv0", "tikv2")],
+            "store settings": [
+                (await lab_env.get(store, "/config"))["raftstore"] for store in ("tikv0", TARGET, "tikv2")
+            ],
         }
 
 

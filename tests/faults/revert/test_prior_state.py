@@ -20,7 +20,12 @@ from tests.faults.prior_state import DOCKER_KINDS, TESTED, WITHOUT_PRIOR_STATE, 
 
 # CI runs the fault types that overwrite a setting; `disk-slow` runs on a real engine.
 OVERWRITING_KINDS = ["memory", "partition", "long-absence", "eviction", "scheduling-stopped", "missing-label"]
-IN_CI = [*((kind, "revert") for kind in OVERWRITING_KINDS), ("store-limit", "crash"), ("cpu", "expiry")]
+IN_CI = [
+    *((kind, "revert") for kind in OVERWRITING_KINDS),
+    ("store-limit", "crash"),
+    ("cpu", "expiry"),
+    ("restart", "revert"),
+]
 
 
 @pytest.mark.parametrize("platform", PLATFORMS)
@@ -49,6 +54,19 @@ async def test_store_killed_during_a_memory_revert_is_restarted(
     monkeypatch.setattr(engine, "update", kill_and_update)
     (result,) = await injector.actor.revert_all("done", disarm=False)
     assert result.outcome is Outcome.COMPLETE, result.detail
+
+
+@pytest.mark.thorough
+async def test_fixed_setting_that_changes_does_not_block_the_others(lab_env: SimEnv, injector: Injector) -> None:
+    await lab_env.post(TARGET, "/config?persist=false", {"coprocessor.region-split-size": "96MiB"})
+    await injector.inject_or_fail("kill", TARGET)
+    lab_env.server.call(lambda world: world.find_container(TARGET).process.set_disk(capacity=77 << 30))
+
+    (result,) = await injector.actor.revert_all("done", disarm=False)
+
+    assert result.outcome is Outcome.COMPLETE
+    assert "restored online: coprocessor.region-split-size; changed by the restart: raftstore.capacity" in result.detail
+    assert (await lab_env.get(TARGET, "/config"))["coprocessor"]["region-split-size"] == "96MiB"
 
 
 @pytest.mark.thorough

@@ -25,7 +25,7 @@ from console.model.component import Role
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.processes.faults import host_fault
-from console.platforms.processes.faults.control_groups import MOUNT
+from console.platforms.processes.faults.control_groups import MOUNT, would_lose_limits
 from console.platforms.processes.local.local_choice import find_local_lab
 from console.platforms.processes.shell import Shell
 from console.storage.leases import is_process_running
@@ -269,6 +269,21 @@ async def test_v2_limit_is_refused_if_it_would_change_own_settings(
 )
 async def test_unrelated_v2_settings_do_not_block_a_limit(tmp_path: Path, files: dict, unit_properties: str) -> None:
     assert (await UnifiedHost(tmp_path, files, unit_properties).plan("cpu", percent=10))["limit"] == "10000 100000"
+
+
+@pytest.mark.parametrize(("task_limit", "is_lost"), [("100", True), ("4194304", False), ("max", False)])
+def test_restart_would_lose_the_task_limit_of_a_scope(tmp_path: Path, task_limit: str, is_lost: bool) -> None:
+    (scope := tmp_path / "tikv.scope").mkdir()
+    (scope / "cgroup.procs").write_text("7")
+    (scope / "pids.max").write_text(task_limit)
+    assert would_lose_limits(str(scope)) is is_lost
+
+
+async def test_process_keeps_its_task_limit_in_a_new_cgroup(tmp_path: Path) -> None:
+    host = UnifiedHost(tmp_path, {**SHARED_UNIT, "pids.max": "300"})
+    undo = await host.plan("cpu", percent=10)
+    await KINDS["cpu"].apply_on(host, undo)
+    assert await host.run(f"cat {undo['group']}/pids.max") == "300\n"
 
 
 @pytest.mark.thorough

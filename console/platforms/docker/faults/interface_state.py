@@ -1,6 +1,7 @@
-"""Finds network settings that a container would lose if it were disconnected and connected again.
+"""Finds network settings that a container would lose if it were reconnected or restarted.
 
-A reconnect creates a new interface, possibly under another name, and allocates dynamic host ports again.
+A reconnect creates a new interface, possibly under another name, and allocates dynamic host ports again. A restart
+creates a new network namespace.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.input.shapes import read_list, read_mapping
 
+from ..engine import EngineError
 from ..lab import DockerLab
 from . import helper
 
@@ -23,6 +25,20 @@ _PATTERN_BY_SETTING = {
     "firewall rule for an interface": re.compile(r"^-A .* -[io] (?!lo\b)", re.MULTILINE),
     "static route": re.compile(r"^[\d./]+ (?!.* src )", re.MULTILINE),  # subnet routes have a source address
 }
+# The engine sets up its own rules and routes again, and a fault's qdisc and rules end with the fault.
+_PATTERN_BY_UNSAVED_SETTING = {
+    "qdisc": re.compile(r"^qdisc \S+ (?!0:|c4a5:)", re.MULTILINE),
+    "firewall rule": re.compile(r"^-A (?!.*(?:DOCKER_|CHX-))", re.MULTILINE),
+    "static route": re.compile(r"^[\d./]+ (?!.*\b(?:src|proto) )", re.MULTILINE),
+}
+
+
+async def require_plain_namespace(lab: DockerLab, target: InstanceFacts, injection: str) -> None:
+    """Raise EngineError if the target's network namespace has a setting that its exit would destroy."""
+    if target.network_mode == "host" or target.network_mode.startswith("container:"):  # The namespace outlives it.
+        return
+    if setting := await _search_namespace(lab, target, injection, _PATTERN_BY_UNSAVED_SETTING):
+        raise EngineError(f"{target.service} would lose its own {setting} when it exits; remove that, or use pause")
 
 
 async def find_fragile_setting(lab: DockerLab, target: InstanceFacts, injection: str) -> str:
@@ -37,12 +53,17 @@ async def find_fragile_setting(lab: DockerLab, target: InstanceFacts, injection:
             return "link-local address"
         if endpoint.get("GwPriority"):
             return "gateway priority"
+    return await _search_namespace(lab, target, injection, _PATTERN_BY_SETTING)
 
+
+async def _search_namespace(
+    lab: DockerLab, target: InstanceFacts, injection: str, pattern_by_setting: Mapping[str, re.Pattern[str]]
+) -> str:
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
         return ""
     spec = helper.HelperSpec(network_of=target.id, shell_image=helper.HELPER_IMAGE)
     output = await helper.run_once(lab, injection, (_SHOW_NAMESPACE,), spec)
-    for setting, pattern in _PATTERN_BY_SETTING.items():
+    for setting, pattern in pattern_by_setting.items():
         if pattern.search(output):
             return setting
     return ""

@@ -26,6 +26,7 @@ from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
 from ..source import reduce_stats
+from .interface_state import require_plain_namespace
 
 NANO_CPUS_PER_CORE = 1_000_000_000
 MEMORY_MARGINS_MIB = (-32, -16, -8, -4, 0, 4, 16, 64)  # relative to the usage, which includes some page cache
@@ -154,6 +155,7 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         wanted_bytes = int(spec.params["megabytes"]) * BYTES_PER_MIB
         require_lower_limit(target, wanted_bytes / BYTES_PER_MIB, before / BYTES_PER_MIB, " MB")
         require_restartable(target)  # the limit may kill the process
+        await require_plain_namespace(lab, target, spec.id)
         swap = target.limits.get("MemorySwap", 0) or before
         return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 

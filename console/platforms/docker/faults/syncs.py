@@ -24,6 +24,7 @@ from console.monitor.observe.instance_facts import HELPER_LABEL, InstanceFacts
 
 from ..lab import DockerLab
 from . import helper
+from .interface_state import require_plain_namespace
 
 
 class ContainerSyncUndo(helper.HelperUndo, SelfEndUndo):
@@ -62,6 +63,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         self_end = await self.plan_self_end(lab, target)
         if self_end:
             require_restartable(target)
+            await require_plain_namespace(lab, target, spec.id)
         return {**build_undo(target), "id": spec.id, "seconds": seconds, **self_end}
 
     async def apply(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:

@@ -16,6 +16,7 @@ MOUNT = "/sys/fs/cgroup"
 NAME_PREFIX = "chaos-console-"  # for cgroups created by faults
 NO_LIMIT = 1 << 62  # cgroup v1 reports "unlimited" as a number above this
 _LIMIT_FILES = ("memory.max", "memory.limit_in_bytes", "cpu.max", "cpu.cfs_quota_us")
+_DEFAULT_TASK_SHARE = 0.15  # `DefaultTasksMax`
 # systemd escapes other characters in unit names, as in \x2d.
 _GROUP_NAME = re.compile(r"(?!\.\.?$)(?:[\w.:@,+=-]|\\x[\da-f]{2})+", re.ASCII)
 _USER_MANAGER = re.compile(r"user@(\d+)\.service")
@@ -73,18 +74,25 @@ def list_groups(pid: int) -> list[str]:
 
 
 def would_lose_limits(group: str) -> bool:
-    """Return whether a process would lose this cgroup's memory or CPU limits if the console restarted it.
+    """Return whether a process would lose this cgroup's memory, CPU or task limits if the console restarted it.
 
     That happens if the cgroup is removed when the process exits, or if the console may not add a process to it.
     """
-    if group in list_groups(os.getpid()) or not any(_has_limit(Path(group, name)) for name in _LIMIT_FILES):
+    has_limit = any(0 < _read_number(Path(group, name)) < NO_LIMIT for name in _LIMIT_FILES) or _has_task_limit(group)
+    if group in list_groups(os.getpid()) or not has_limit:
         return False
     members = Path(group, "cgroup.procs")
     ends_with_process = group.endswith(".scope") and len(members.read_text().split()) == 1
     return ends_with_process or not os.access(members, os.W_OK)
 
 
-def _has_limit(file: Path) -> bool:
+def _has_task_limit(group: str) -> bool:
+    """Ignore the limit that systemd gives every unit."""
+    host_limit = min(_read_number(Path("/proc/sys/kernel", name)) for name in ("pid_max", "threads-max"))
+    return 0 < _read_number(Path(group, "pids.max")) < int(_DEFAULT_TASK_SHARE * host_limit) - 1
+
+
+def _read_number(file: Path) -> int:
     with contextlib.suppress(OSError):
-        return 0 < (parse_int(file.read_text().split()[0]) or 0) < NO_LIMIT
-    return False
+        return parse_int(file.read_text().split()[0]) or 0
+    return 0

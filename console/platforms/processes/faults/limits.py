@@ -70,11 +70,13 @@ file={v1_file}
 if [ "$root" = $unified ]; then
   file={v2_file}
   report version 2
-  giver=$group
+  giver=$group tasks=
   until enables_controller "$giver" || [ "$giver" = $root ]; do
     report_limits "$giver"/cpu.max "$giver"/cpuset.cpus "$giver"/io.max "$giver"/memory.high "$giver"/memory*.max
+    tasks="$tasks $(grep -s '^[0-9]' "$giver"/pids.max || :)"
     giver=${{giver%/*}}
   done
+  report task_limits "$tasks"
   if enables_controller "$giver"; then report giver "$giver"; fi
   if grep -qsw {v2_controller} $root/cgroup.controllers; then report known yes; fi
   if [ -d /run/systemd/system ]; then
@@ -109,6 +111,7 @@ class _Cgroup(NamedTuple):
     left_limit: str  # the file of a limit that would no longer apply to the process in a new cgroup, or empty
     # The remaining fields apply only to cgroup v2.
     has_controller: bool
+    task_limit: int | None  # the lowest `pids.max` that would no longer apply to the process in a new cgroup
     is_managed_by_systemd: bool
     drop_ins: list[str]  # the paths of the service's drop-in files
     needs_reload: bool  # the service's files have changed since systemd loaded them
@@ -133,6 +136,7 @@ def _parse_cgroup(properties: dict[str, str]) -> _Cgroup:
         drop_ins=properties.get("DropInPaths", "").split(),
         needs_reload=properties.get("NeedDaemonReload") == "yes",
         has_controller="known" in properties,
+        task_limit=min(filter(None, map(parse_int, properties.get("task_limits", "").split())), default=None),
         is_managed_by_systemd="systemd" in properties,
         enabling_ancestor=properties.get("giver"),
     )
@@ -146,6 +150,7 @@ class LimitUndo(HostUndo, RestartPlan):
     file: str  # the limit file in that cgroup
     limit: str  # the value to write
     before: str  # the original value
+    task_limit: NotRequired[int]  # the `pids.max` that the process takes along to a new cgroup
     unit: NotRequired[str]  # the service, if systemd sets the limit
     property: NotRequired[str]  # the systemd property to set
     setting: NotRequired[str]  # the value of that property
@@ -206,6 +211,8 @@ class Limit(HostFault[LimitUndo]):
             limit_file = clean_line(cgroup.left_limit, 200)
             raise PlatformError(f"{target.service} would move to a new cgroup, and escape the limit in {limit_file}")
         parent = _choose_parent(target, fault_type, cgroup) if cgroup.is_v2 else home
+        if cgroup.task_limit is not None:
+            plan["task_limit"] = cgroup.task_limit
         return {**plan, "group": f"{parent}/{NAME_PREFIX}{spec.id}"}
 
     async def apply_on(self, shell: Shell, undo: LimitUndo) -> None:
@@ -217,6 +224,8 @@ class Limit(HostFault[LimitUndo]):
             script = write_limit
         else:
             group = quote(undo["group"])
+            if "task_limit" in undo:
+                write_limit += f"\necho {undo['task_limit']:d} >{group}/pids.max"
             script = f"mkdir {group}\n{write_limit}\necho {undo['pid']:d} >{group}/cgroup.procs"
         await shell.run(script, as_root=True)
 

@@ -65,6 +65,7 @@ class StoreNode:
         self.stopping = False
         self.grpc_paused = False
         self.config: dict[str, object] = {}  # settings changed through the status port
+        self.persisted_config: dict[str, object] = {}  # those that outlast the process
         self.started_wall = 0
         self.disk = Disk(kernel.spec.store_disk)
         self.hung_since = 0.0
@@ -198,6 +199,7 @@ class StoreNode:
         """Close the ports and stop the counters."""
         self._generation += 1
         self.joined = self.stopping = self.grpc_paused = False
+        self.config = dict(self.persisted_config)
         self.disk.hung = False  # a disk hang ends with the process
         self.meters.stop(self.kernel.now)
 

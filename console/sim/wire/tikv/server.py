@@ -20,6 +20,7 @@ from console.sim.wire.listener import PortListener
 from .metrics import render_tikv_metrics
 
 NOT_FOUND = "path not found"  # docs/facts/tikv.md 3.1: the response of a release build, also for /fail/*
+FIXED_SETTINGS = frozenset(("raftstore.capacity", "storage.reserve-space"))
 
 
 class StatusPort:
@@ -105,7 +106,11 @@ class StatusPort:
             return answer_text(500, "failed to decode, error: invalid type, expected a map")
         if not str(changes.get(LIMIT_SETTING, 0)).isdecimal():
             return answer_text(500, "failed to update, error: invalid digit found in string")
-        self.node.config.update({str(key): value for key, value in changes.items()})
+        if fixed := FIXED_SETTINGS.intersection(changes):
+            return answer_text(500, f"failed to update, error: config {min(fixed)} can not be changed")
+        self.node.config.update(changes)
+        if request.query.get("persist") != ["false"]:
+            self.node.persisted_config.update(changes)
         return WireResponse(200, b"", "text/plain; charset=utf-8")
 
     def _build_config(self) -> dict[str, Any]:
