@@ -320,6 +320,9 @@ class Outage(Struct, frozen=True):
     usual_logins_per_s: float  # the failed logins of health checks
     is_confirmed: bool = False  # it has lasted long enough
     is_ongoing: bool = True
+    monitoring_errors_per_s: float = 0.0  # how many a failing monitoring query can explain; 0 once there were more
+    excess_errors: float = 0.0  # the latest ones beyond that rate
+    is_in_doubt: bool = False  # it has lasted long enough, but no client is known to be trying
     attempts: float = 0.0  # failed requests, plus the seconds that sessions have waited
     backoff_s: float = 0.0  # the longest time between two attempts
     tolerated_successes: float = 0.0  # how many more can be attributed to monitoring queries
@@ -339,6 +342,7 @@ class OutageState(Struct, frozen=True):
     waiting_since: float = math.inf  # since when more have waited without any success, but too few for an outage
     healthy_s: float = 0.0
     healthy_failed_logins: float = 0.0  # during `healthy_s`
+    healthy_errors: float = 0.0  # during `healthy_s`
     tolerated_logins: float = 0.0  # how many more can fail because of health checks
 
     @property

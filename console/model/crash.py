@@ -18,10 +18,12 @@ CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
 
 
 class EndReason(LabeledEnum):
-    """How a process without an exit code ended, according to its log. Recordings store the value."""
+    """How a process without an exit code ended, according to its log or platform. Recordings store the value."""
 
     SILENT = "ended without a shutdown", "exited abruptly"
     SHUT_DOWN = "shut down"
+    EXITED = "exited"
+    REMOVED = "was removed"
 
 
 class CrashLog(Struct, frozen=True):

@@ -141,6 +141,7 @@ class Symptom(StrEnum):
     SQL_LOGINS_FAIL = "sql-logins-fail", Trait.CLIENT_IMPACT | Trait.SQL
     SQL_STUCK = "sql-stuck", Trait.CLIENT_IMPACT | Trait.SQL  # database time has risen
     SQL_ENDPOINT_DOWN = "sql-endpoint-down", Trait.CLIENT_IMPACT | Trait.SQL
+    SQL_ENDPOINT_UNREACHABLE = "sql-endpoint-unreachable", Trait.SQL  # possibly only from the console's host
     APP_DOWN = "app-down", Trait.CLIENT_IMPACT | Trait.SQL  # one SQL user or database keeps trying and gets nothing
     NO_LINES = "no-lines"  # no client output, which means missing data rather than zero throughput
     VIOLATION = "violation"  # the consistency check found conflicting operations

@@ -73,17 +73,23 @@ class SqlAccess:
     async def read_greeting(self, address: str) -> ConnectResult:
         """Test whether a MySQL server answers at an address, without sending anything."""
         host, port = split_address(address)
+        is_connecting = False
         try:
             async with asyncio.timeout(self.deadlines.compute_unprobed(CONNECT_TIMEOUT_S, GREETING_ROUND_TRIPS)):
                 if self._connect_simulated is not None:
                     (await self._connect_simulated(host)).close()
                 else:
-                    reader, writer = await asyncio.open_connection(host, port)
+                    is_connecting = True
+                    reader, writer = await asyncio.open_connection(host, port, all_errors=True)
+                    is_connecting = False
                     with contextlib.closing(writer):
                         await reader.readexactly(_GREETING_BYTES)
         except ConnectionRefusedError:
             return ConnectResult.REFUSED
         except Exception as error:  # noqa: BLE001 - every failure is a result
+            if is_connecting:
+                is_refused = isinstance(error, ExceptionGroup) and error.subgroup(ConnectionRefusedError)
+                return ConnectResult.REFUSED if is_refused else ConnectResult.UNREACHABLE
             return _RESULT_BY_CODE.get(sql_errors.classify_error(error), ConnectResult.ACCEPTED)
         return ConnectResult.ACCEPTED
 

@@ -13,10 +13,12 @@ from console.model.vocabulary import FaultType, Symptom
 
 from .names import find_role
 
+_SILENT_ENDS = (EndReason.SILENT, EndReason.EXITED, EndReason.REMOVED)
+
 
 def is_silent_end(finding: Finding) -> bool:
     """Return whether a finding reports an exit with no exit code or log message, which could be a kill or a crash."""
-    return finding.symptom is Symptom.EXITED and finding.fault is FaultType.KILL and finding.other == EndReason.SILENT
+    return finding.symptom is Symptom.EXITED and finding.fault is FaultType.KILL and finding.other in _SILENT_ENDS
 
 
 def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:

@@ -148,6 +148,7 @@ class ConnectResult(StrEnum):
 
     ACCEPTED = "accepts connections"
     REFUSED = "refuses connections"
+    UNREACHABLE = "is unreachable from this host"  # no TCP connection, and no refusal either
     SILENT = "does not respond"
     CLOSED = "closes new connections"
     LOGIN_HANGS = "does not complete logins"
@@ -169,6 +170,10 @@ class SqlProbeRound(Struct, frozen=True, omit_defaults=True):
     @property
     def has_failed(self) -> bool:
         return self.result is not ConnectResult.ACCEPTED
+
+    @property
+    def has_connected(self) -> bool:
+        return self.result not in (ConnectResult.REFUSED, ConnectResult.UNREACHABLE)
 
 
 class SqlGreetings(Struct, frozen=True, omit_defaults=True):
@@ -240,6 +245,7 @@ class SqlEvidence(Struct, frozen=True):
 
     samples: tuple[SqlSample, ...] = ()
     rounds: tuple[SqlProbeRound, ...] = ()
+    has_reached_endpoint: bool = False  # some probe of this session has connected to it
     greetings: SqlGreetings = SqlGreetings()
     inspection: SqlInspection | None = None
     login_problem: str = ""  # why the console monitors without a login, and what to do about it

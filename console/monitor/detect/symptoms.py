@@ -329,6 +329,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         template="no statement of {detail} [succeeds|succeeded]"),
     Symptom.SQL_ENDPOINT_DOWN: _shared_effect(
         Signal.READS, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="new connections to {detail} [fail|failed]"),
+    Symptom.SQL_ENDPOINT_UNREACHABLE: _shared_effect(
+        Signal.READS, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="the console [cannot|could not] reach {detail}"),
     Symptom.UNSERVED: _shared_effect(
         Signal.READS, _IMMEDIATE, indicates=_HARMFUL_KINDS,
         template="{value} of {detail} sampled regions [are|were] unavailable, most led by {it}"),

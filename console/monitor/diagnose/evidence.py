@@ -146,6 +146,8 @@ def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evide
     evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)
     for finding in list_findings(incident, component):
         _add_finding(evidence, finding, incident.began, end)
+    if cluster.traits.is_proxied and Symptom.UNREACHABLE in evidence.clues:
+        evidence.add_clue(Clue.HIDDEN_BY_PROXY)
     if role is Role.PD:
         evidence.add_clue(Clue.ON_PD)
     if role is Role.LOAD:

@@ -113,8 +113,8 @@ def diagnose(
     clues = read_findings(incident, cluster, quoted_names[0]).clues
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
     shown_fault = FaultType.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    shown_alternatives = hypotheses if shown_fault == FaultType.UNKNOWN else lower_ranked
     signature = _choose_signature(shown_fault, clues, affected_names, cluster)
+    is_cause_unknown = shown_fault == FaultType.UNKNOWN or signature.lookalike is not None
     if best.locations:
         action = f"Bring back {best.locations[-1]} first. It failed last, so it has the least to catch up."
         signature = replace(signature, action=action.replace("{", "{{").replace("}", "}}"))
@@ -137,7 +137,9 @@ def diagnose(
         clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
         election=explain_outage(shown_fault, affected_names, incident, cluster, impact),
         response=list(describe_response(best, affected_names, incident, cluster, is_tso_measured=is_tso_measured)),
-        alternatives=_describe_rivals(best, shown_alternatives),
+        alternatives=_describe_rivals(
+            best, hypotheses if is_cause_unknown else lower_ranked, is_cause_unknown=is_cause_unknown
+        ),
     )
 
     if shown_fault == FaultType.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
@@ -205,12 +207,12 @@ def _write_headline(
 ) -> str:
     if incident.cause_ended is not None:
         headline = signature.after.format(**placeholders)
-    elif incident.domain is not None and shown_fault == FaultType.KILL:
+    elif incident.domain is not None and shown_fault == FaultType.KILL and signature.lookalike is None:
         headline = f"{placeholders['c']} is down: its servers exited abruptly {placeholders['age']} ago."
     else:
         headline = signature.during.format(**placeholders)
 
-    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN:
+    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN or signature.lookalike is not None:
         return headline
     if signature.during.startswith("{"):  # a name keeps its case
         return f"Most likely {headline}"
@@ -225,7 +227,7 @@ def _list_commands(signature: Signature, names: list[str], cluster: Cluster) -> 
 
 
 def _name_cause(signature: Signature, confidence: float) -> str:
-    if signature.fault == FaultType.UNKNOWN:
+    if signature.fault == FaultType.UNKNOWN or signature.lookalike is not None:
         return "Unknown."
     fault_name = signature.noun.removeprefix("a ").removeprefix("an ")
     return f"{fault_name[0].upper()}{fault_name[1:]} ({format_confidence(confidence)})."
@@ -349,7 +351,7 @@ def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, 
         return True
     if finding.symptom is Symptom.CRASHED and is_first_component and "{crash_log}" in headline_signature.during:
         return True
-    return is_silent_end(finding) and headline_signature.states_silent_end
+    return is_silent_end(finding) and headline_signature.lookalike is not None
 
 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
@@ -426,7 +428,7 @@ def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> 
     return sentences
 
 
-def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
+def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis], *, is_cause_unknown: bool) -> str:
     """Describe the plausible alternative faults, or return an empty string."""
     # For components that failed together, `rules.py` reports a quorum loss or joins their names with commas. The other
     # hypotheses then explain the individual components, so they are not alternatives.
@@ -441,6 +443,4 @@ def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) 
     if not fault_names:
         return ""
     alternatives = " or ".join(fault_names[:MAX_ALTERNATIVES])
-    if best_hypothesis.fault == FaultType.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT:
-        return f"It may be {alternatives}."
-    return f"It may also be {alternatives}."
+    return f"It may be {alternatives}." if is_cause_unknown else f"It may also be {alternatives}."

@@ -44,7 +44,7 @@ MAX_UNVERIFIED_CONFIDENCE = 0.55  # enough to name a cause, but only as "most li
 _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
 UNKNOWN_LEAD = 0.1  # over a guess, which stays likely enough to be listed as a possibility
-SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
+LOOKALIKE_SHARE = 0.5  # of the best confidence; a signature names the rarer of two faults as its lookalike
 CONTRADICTION_WEIGHT = -6.0
 MISSING_WEIGHT = -3.5  # of an expected clue
 MAX_HYPOTHESES = 4
@@ -162,8 +162,6 @@ def _explain_components(
     is_fact = any(finding.is_fact for finding in list_findings(incident, names[0]))
     if is_fact:
         ranked = [_explain_by_facts(incident, read_findings(incident, cluster, names[0]))]
-        if ranked[0].signature.fault is FaultType.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
-            ranked.append(replace(ranked[0], signature=load_signatures()[FaultType.CRASH], score=SILENT_CRASH_SCORE))
         is_open_to_change = is_stop_unsettled(incident, cluster.t)
     else:
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
@@ -184,7 +182,21 @@ def _explain_components(
             confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
-    return (hypotheses[0], *alternatives)
+    return _add_lookalike(ranked[0], (hypotheses[0], *alternatives), cluster)
+
+
+def _add_lookalike(
+    best: ScoredSignature, hypotheses: tuple[Hypothesis, ...], cluster: Cluster
+) -> tuple[Hypothesis, ...]:
+    """If the evidence fits a second fault too, rank that one next, and state neither with confidence."""
+    fault = best.signature.adapt_to(best.evidence.clues, cluster.traits).lookalike
+    if fault is None:
+        return hypotheses
+    first = replace(hypotheses[0], confidence=min(hypotheses[0].confidence, MAX_UNVERIFIED_CONFIDENCE))
+    lookalike = replace(best, signature=load_signatures()[fault])
+    second = _build_hypothesis(lookalike, round(LOOKALIKE_SHARE * first.confidence, 3), cluster)
+    others = sorted((second, *(h for h in hypotheses[1:] if h.fault != fault)), key=lambda h: -h.confidence)
+    return (first, *others)[:MAX_HYPOTHESES]
 
 
 def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Cluster) -> Hypothesis:

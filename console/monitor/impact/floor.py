@@ -6,6 +6,7 @@ its result.
 A load tool or a probe is always trying. A SQL app's attempts are its errors and its waiting sessions. TiDB's metrics
 have only totals, so there an attempt is a failed statement, a failed login beyond those of health checks, or a waiting
 session beyond those that always wait. A few successes are taken for monitoring queries, unless the apps are counted.
+So are a few errors that have not replaced any successes. They leave an outage in doubt, which is only a warning.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from .thresholds import (
 
 _MAX_TOLERATED_SUCCESSES = MIN_CLIENT_OPS * OUTAGE_S
 _BURST_SUCCESSES = _MAX_TOLERATED_SUCCESSES / 2  # of one round of monitoring queries
+_MAX_MONITORING_ERRORS_PER_S = MIN_CLIENT_OPS / 2
 
 
 def update_outages(load: Workload) -> Workload:
@@ -125,12 +127,15 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
             first_at = _find_first_app_attempt(state.served, interval)
         min_waiting = _find_min_waiting(state, began) if source is Source.TIDB else 1.0
         outage = Outage(first_at, first_at, began, min_waiting, state.usual_logins_per_s)
+        if source is Source.TIDB:
+            outage = replace(outage, monitoring_errors_per_s=_find_monitoring_error_rate(state, began))
 
     attempts = interval.errors + failed_logins
     if not source.is_server_side:
         attempts += interval.seconds
     elif interval.sessions.waiting >= outage.min_waiting:
         attempts += interval.sessions.waiting * interval.seconds
+    outage = _discount_monitoring_errors(outage, interval, attempts)
 
     if (attempts or state.current) and (continued := _continue_outage(outage, interval, attempts, source)):
         if state.healthy_s < MIN_BASELINE_S:  # A session that starts in an outage has no better time to learn them.
@@ -141,7 +146,8 @@ def _add_interval(state: OutageState, interval: TrafficSample, source: Source) -
         state = replace(state, earlier=earlier[-MIN_BASELINE_INTERVALS:])
     elif source is Source.SQL_APP and outage.tried_at - outage.began >= HOLD_S:
         state = replace(state, unconfirmed=(*state.unconfirmed[1 - MIN_BASELINE_INTERVALS :], outage))
-    return _learn_sessions(_learn_health_checks(replace(state, current=None), interval, health_checks), interval)
+    state = replace(state, current=None, healthy_errors=state.healthy_errors + interval.errors)
+    return _learn_sessions(_learn_health_checks(state, interval, health_checks), interval)
 
 
 def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, source: Source) -> Outage | None:
@@ -178,9 +184,33 @@ def _continue_outage(outage: Outage, interval: TrafficSample, attempts: float, s
     is_trying = interval.t - outage.tried_at <= 2 * outage.backoff_s  # The next attempt may not be due yet.
     is_long = interval.t - outage.began >= OUTAGE_S and outage.attempts >= MIN_UNEXPLAINED_ERRORS
     if is_trying and is_long and tolerated >= 0 and not outage.is_confirmed:
+        if outage.monitoring_errors_per_s:
+            return replace(outage, is_in_doubt=True)
         tolerated = _MAX_TOLERATED_SUCCESSES if source is Source.TIDB else 0.0
         return replace(outage, is_confirmed=True, tolerated_successes=tolerated)
     return outage
+
+
+def _find_monitoring_error_rate(state: OutageState, t: float) -> float:
+    """Return the error rate that monitoring can explain from `t` on. New errors that replace successes always count."""
+    if not state.served or t - state.served[-1].t > MAX_BRIDGED_S:
+        return _MAX_MONITORING_ERRORS_PER_S
+    if state.healthy_errors < MIN_UNEXPLAINED_ERRORS:
+        return 0.0
+    return min(_MAX_MONITORING_ERRORS_PER_S, ERROR_RATE_RATIO * state.healthy_errors / state.healthy_s)
+
+
+def _discount_monitoring_errors(outage: Outage, interval: TrafficSample, attempts: float) -> Outage:
+    """Stop blaming monitoring at the first sign of a client. An outage that was in doubt begins only then."""
+    if not outage.monitoring_errors_per_s:
+        return outage
+    excess = max(0.0, outage.excess_errors - outage.monitoring_errors_per_s * interval.seconds) + interval.errors
+    if attempts <= interval.errors and excess < MIN_UNEXPLAINED_ERRORS:
+        return replace(outage, excess_errors=excess)
+    if not outage.is_in_doubt:
+        return replace(outage, monitoring_errors_per_s=0.0)
+    began = interval.t - interval.seconds
+    return Outage(began, began, began, outage.min_waiting, outage.usual_logins_per_s)
 
 
 def _discount_health_checks(state: OutageState, interval: TrafficSample) -> tuple[OutageState, float]:

@@ -76,7 +76,7 @@ class TrafficTrack:
 
         until = latest.ended - REVISION_S
         if outages is not None and (outage := outages.current) is not None:  # It may yet be confirmed, or end earlier.
-            until = min(until, outage.tried_at if outage.is_confirmed else outage.began)
+            until = min(until, outage.tried_at if outage.is_confirmed or outage.is_in_doubt else outage.began)
         count = min(_count_until(recent, until), len(recent) - MAX_MISSING_SAMPLES)
         # A tool can print an error's code one report before it counts the error. Avoid settling between the two.
         is_between = count > 0 and count_errors(recent[count - 1].error_codes) > recent[count - 1].errors

@@ -68,7 +68,9 @@ def _is_retained(sample: SqlSample, now: float) -> bool:
 
 def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     latest = replace(msgspec.convert(obs.data, SqlProbeRound), t=obs.t)
-    return replace(cluster, sql=replace(cluster.sql, rounds=(*cluster.sql.rounds, latest)[-MAX_ROUNDS:]))
+    rounds = (*cluster.sql.rounds, latest)[-MAX_ROUNDS:]
+    has_reached = cluster.sql.has_reached_endpoint or latest.has_connected
+    return replace(cluster, sql=replace(cluster.sql, rounds=rounds, has_reached_endpoint=has_reached))
 
 
 def fold_greetings(cluster: Cluster, obs: Observation) -> Cluster:

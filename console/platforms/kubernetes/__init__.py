@@ -51,7 +51,7 @@ TRAITS = Traits(
     ),
     wording={
         "network": {
-            "action": "Check for a NetworkChaos or NetworkPolicy on {c}, then check the node network.",
+            "action": "Check for a NetworkChaos or NetworkPolicy on {c}, then for a hung process or a node problem.",
             "confirm": "Its port responds inside the pod, but not from another pod.",
         },
         "exit": {"confirm": "kubectl describe pod shows its last state as Terminated, and not as OOMKilled."},

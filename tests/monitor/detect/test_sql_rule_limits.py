@@ -206,11 +206,15 @@ def test_nothing_is_learned_during_an_outage() -> None:
 DOWN_SINCE_FIRST_PROBE = [call.report("sql-endpoint-down", None, 8, detail="lb:3390")]
 
 
+def clear_endpoint(t: float) -> list:
+    return [call.clear(symptom, None, t) for symptom in SqlEndpointDetector.raises]
+
+
 @pytest.mark.parametrize(
     ("probes", "now", "calls"),
     [
-        ("......", 16, [call.clear("sql-endpoint-down", None, 16)]),
-        ("xxxx..", 16, [call.clear("sql-endpoint-down", None, 14)]),
+        ("......", 16, clear_endpoint(16)),
+        ("xxxx..", 16, clear_endpoint(14)),
         ("xxxx..", 30, []),
         ("x.x.x.", 16, DOWN_SINCE_FIRST_PROBE),
         ("xxxxxx", 16, DOWN_SINCE_FIRST_PROBE),

@@ -62,6 +62,9 @@ EXAMPLES: dict[Clue, Evidence] = {
         )
     ),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
+    Clue.HIDDEN_BY_PROXY: collect_evidence(
+        build_finding(Symptom.UNREACHABLE), cluster=Cluster(t=NOW, platform="kubernetes")
+    ),
     Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultType.KILL, other=EndReason.SILENT)),
     Clue.LONG_SILENCE: collect_evidence(build_finding(Symptom.SILENT)),
     Clue.TWICE: collect_evidence(build_finding(Symptom.SILENT, times=2)),

@@ -8,7 +8,7 @@ import pytest
 
 from console.model.cluster import Cluster, Observer, Store
 from console.model.observation import Observation
-from console.model.sql.sql_evidence import SQL_MONITOR, SqlEvidence, SqlRates, SqlSample
+from console.model.sql.sql_evidence import SQL_MONITOR, ConnectResult, SqlEvidence, SqlRates, SqlSample
 from console.monitor.detect.cpu_saturation import find_saturated_servers
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.impact.cluster_status import build_cluster_status
@@ -168,6 +168,36 @@ def test_brief_failures_open_no_incident() -> None:
 )
 def test_proxy_is_blamed_only_if_the_servers_behind_it_work(probe: dict, diagnosis: str) -> None:
     assert diagnose_change(NORMAL, IDLE, probe=probe) == [diagnosis]
+
+
+@pytest.mark.parametrize(
+    ("reached_s", "result", "traffic", "is_down"),
+    [
+        pytest.param(0, ConnectResult.UNREACHABLE, NORMAL, False, id="firewall"),
+        pytest.param(0, ConnectResult.UNREACHABLE, IDLE, False, id="firewall and no clients"),
+        pytest.param(0, ConnectResult.REFUSED, NORMAL, False, id="clients use another address"),
+        pytest.param(10, ConnectResult.UNREACHABLE, NORMAL, False, id="only the console loses its route"),
+        pytest.param(10, ConnectResult.UNREACHABLE, IDLE, True, id="clients lose their route too"),
+        pytest.param(10, ConnectResult.REFUSED, NORMAL, True, id="proxy stops listening"),
+        pytest.param(0, ConnectResult.REFUSED, IDLE, True, id="proxy stopped before the session"),
+        pytest.param(0, ConnectResult.SILENT, IDLE, True, id="proxy froze before the session"),
+    ],
+)
+def test_endpoint_that_may_fail_only_for_the_console_is_not_down(
+    reached_s: int, result: ConnectResult, traffic: dict, is_down: bool
+) -> None:
+    pipeline = DiagnosisPipeline()
+    tidb = TidbFeed(pipeline)
+    for t in range(1, 25):
+        tidb.add_second(t, traffic if t > reached_s else NORMAL)
+        probe = {"endpoint": "lb:3390", "result": result if t > reached_s else ConnectResult.ACCEPTED}
+        pipeline.feed(Observation(t + 0.5, SQL_MONITOR, "probe", probe))
+
+    (diagnosis,) = (each.diagnosis for each in pipeline.diagnosed)
+    assert (diagnosis.fault, diagnosis.severity) == (
+        ("endpoint-down", "critical") if is_down else ("unknown", "warning")
+    )
+    assert diagnosis.narrative.startswith("The console cannot connect") != is_down
 
 
 def test_recorded_session_id_cannot_extend_the_suggested_command() -> None:

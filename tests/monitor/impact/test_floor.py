@@ -109,6 +109,20 @@ def test_outage_is_critical_and_has_the_figures_of_the_clients(name: str) -> Non
     check_outage(*OUTAGES[name])
 
 
+@pytest.mark.parametrize("period_s", [5, 15])
+@pytest.mark.parametrize("before", [[], STEADY * 2], ids=["idle cluster", "client leaves"])
+def test_failing_monitoring_query_is_a_warning_until_a_client_fails(before: list[Counter], period_s: int) -> None:
+    error = Counter(failing(NO_SUCH_TABLE, 1), sql_n=1)
+    seconds = [second + error if t % period_s == 0 else second for t, second in enumerate(before + QUIET)]
+    pipeline = run(seconds)
+    assert [each.diagnosis.severity for each in pipeline.diagnosed] == ["warning"]
+    assert pipeline.measure_impact().find_ongoing(ImpactType.STALLED) is None
+
+    pipeline = run(seconds + [fail(POOL)] * 12)
+    assert pipeline.diagnosed[-1].diagnosis.severity == "critical"
+    assert pipeline.measure_impact().find_ongoing(ImpactType.STALLED).tried.seconds == pytest.approx(12, abs=2)
+
+
 @pytest.mark.parametrize("name", HARMLESS)
 def test_harmless_traffic_opens_nothing(name: str) -> None:
     pipeline = run(HARMLESS[name])

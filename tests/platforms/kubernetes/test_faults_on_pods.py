@@ -19,6 +19,7 @@ from console.faults.platform import get_platform
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.evidence import gather_evidence
+from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.monitor.observe.record import read_record
 from console.monitor.observe.record_truth import list_injections
 from console.session.live import Session
@@ -139,6 +140,13 @@ async def test_partitioned_pod_is_unreachable(session: Session) -> None:
     assert Symptom.SILENT not in evidence.clues  # accepting connections without responding
     # A partitioned pod stays attached to its network, which must not count against the diagnosis.
     assert not evidence.is_missing(Symptom.NO_NETWORK)
+
+    # Nor can the API server's proxy rule out a pause.
+    assert await session.wait_until(lambda: session.diagnosed[-1].diagnosis.fault == "partition", TIMEOUT_S)
+    diagnosis = session.diagnosed[-1].diagnosis
+    assert diagnosis.confidence < MIN_CERTAIN_CONFIDENCE
+    assert diagnosis.narrative.startswith("tikv1 has not responded")
+    assert "It may be a network partition or a paused process." in diagnosis.narrative
 
 
 async def test_pod_replacement_ends_fault_early(session: Session, server: SimServer, kube: KubeServer) -> None:

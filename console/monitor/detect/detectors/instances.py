@@ -29,9 +29,7 @@ MAX_STOPPING_S = 65.0  # from SIGTERM to exit; a store first transfers its leade
 PD_FIRST_RESPONSE_S = 5.0  # session time by which a responsive PD has listed its stores
 MAX_POLL_DELAY_S = 8.0  # a probe deadline, a polling interval and an SSH deadline
 _DOWN_STATES = ("exited", "dead", "removed", "created")
-_EXITED_TEXT = "exited"
-_REMOVED_TEXT = "was removed"
-_PLAIN_ENDS = (_EXITED_TEXT, _REMOVED_TEXT)  # descriptions of an exit with no code or reason
+_PLAIN_ENDS = (EndReason.EXITED, EndReason.REMOVED)  # A code or reason may still arrive.
 _WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
 _EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2)  # it was removed, or go-ycsb got SIGINT
 _EXIT_CODE_OF_FAILED_START = 128  # set by the container runtime when the program never ran
@@ -199,13 +197,13 @@ def _is_down(instance: Instance) -> bool:
 
 def _describe_exit(instance: Instance, code: float | None, reason: str) -> str:
     if code is not None:
-        detail = f"{_EXITED_TEXT} with code {code:.0f}"
+        detail = f"{EndReason.EXITED} with code {code:.0f}"
         if code in CRASH_SIGNALS:
             detail += f" ({CRASH_SIGNALS[code]})"
         return detail
     if reason:
         return reason
-    return _REMOVED_TEXT if instance.state == "removed" else _EXITED_TEXT
+    return EndReason.REMOVED if instance.state == "removed" else EndReason.EXITED
 
 
 def _read_exit_status(instance: Instance, open_exit: Finding | None) -> tuple[float | None, str]:
@@ -266,10 +264,11 @@ def _classify_exit(
     since = max(started_at, died_at - MAX_STOPPING_S)
     recent_events = [event for event in events if event.t > since]
 
-    # On Kubernetes, a kill also lets the server log a shutdown, so use the log only to explain a failure code.
+    # On Kubernetes, a kill also lets the server log a shutdown, so the log explains only a failure code, or a
+    # status that the platform has lost.
     has_logged_shutdown = instance.shut_down_at is not None and instance.shut_down_at >= died_at
-    is_explained_failure = is_failure_code(code) and has_logged_shutdown
-    was_stop_requested = _find_stop_request(recent_events) > -math.inf or is_explained_failure
+    is_explained_by_log = has_logged_shutdown and (is_failure_code(code) or instance.reason == EndReason.EXITED)
+    was_stop_requested = _find_stop_request(recent_events) > -math.inf or is_explained_by_log
     was_signaled = any(event.action == "kill" for event in recent_events)
 
     if instance.oom or any(event.action == "oom" and abs(event.t - died_at) < MOMENT_S for event in recent_events):

@@ -6,12 +6,12 @@ import math
 
 from console.model.cluster import Cluster
 from console.model.sql.sql_causes import ErrorGroup
-from console.model.sql.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
+from console.model.sql.sql_evidence import WINDOW_S, ConnectResult, SqlEvidence, SqlMetric, SqlProbeRound, SqlRates
 from console.model.vocabulary import Symptom
 from console.monitor.detect import sql_rules as rules
 from console.monitor.detect.ledger import Detector, Ledger
 from console.monitor.detect.sql_baseline import SqlBaseline
-from console.monitor.impact.thresholds import MIN_CLIENT_OPS
+from console.monitor.impact.thresholds import MAX_DETECTION_LAG_S, MIN_CLIENT_OPS
 
 EVALUATION_PERIOD_S = 0.9
 HOLD_S = 4.5  # before a slowdown opens, or a symptom clears; one slow second stays in the window for `WINDOW_S`
@@ -37,7 +37,8 @@ class SqlTrafficDetector(Detector):
         if rates is None or cluster.t - rates.began < WINDOW_S - 0.5:
             return
         window = rules.SqlWindow(rates, cluster.sql.measure_rates(cluster.t, math.inf) or rates, self._baseline)
-        is_outage = cluster.workload.outages.ongoing is not None
+        is_in_doubt = _has_only_sparse_errors(cluster)
+        is_outage = cluster.workload.outages.ongoing is not None or is_in_doubt
         self._track_rising_errors(cluster, window)
         for symptom, value in self._measure_symptoms(cluster.sql, window, is_outage=is_outage).items():
             self._last_seen[symptom] = cluster.t
@@ -52,7 +53,7 @@ class SqlTrafficDetector(Detector):
         ledger.sql_recent = self._baseline.recent
 
         for symptom, seen in list(self._last_seen.items()):
-            if cluster.t - seen >= HOLD_S:
+            if cluster.t - seen >= HOLD_S and not (is_in_doubt and symptom is Symptom.SQL_ERRORS):
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
@@ -112,10 +113,18 @@ class SqlTrafficDetector(Detector):
         return is_open or is_stalled or rates.began - self._slow_since >= HOLD_S
 
 
+def _has_only_sparse_errors(cluster: Cluster) -> bool:
+    """Return whether an outage is in doubt. An incident that began with the end of traffic would make that a stall."""
+    state = cluster.workload.outages
+    if state.current is None or not state.current.is_ongoing or not state.current.is_in_doubt:
+        return False
+    return not state.served or cluster.t - state.served[-1].t > MAX_DETECTION_LAG_S + 2 * WINDOW_S
+
+
 class SqlEndpointDetector(Detector):
     """Detects a SQL endpoint that fails continuously, or fails half of all connections."""
 
-    raises = (Symptom.SQL_ENDPOINT_DOWN,)
+    raises = (Symptom.SQL_ENDPOINT_DOWN, Symptom.SQL_ENDPOINT_UNREACHABLE)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         latest = cluster.sql.find_round(cluster.t)
@@ -123,6 +132,21 @@ class SqlEndpointDetector(Detector):
             return
         failed = [each for each in cluster.sql.rounds if each.has_failed]
         if not any(each.has_failed for each in cluster.sql.rounds[-2:]):
-            ledger.clear(Symptom.SQL_ENDPOINT_DOWN, None, failed[-1].t if failed else cluster.t)
+            for symptom in self.raises:
+                ledger.clear(symptom, None, failed[-1].t if failed else cluster.t)
         elif rules.is_endpoint_failing(cluster.sql.rounds):
-            ledger.report(Symptom.SQL_ENDPOINT_DOWN, None, failed[0].t - failed[0].seconds, detail=latest.endpoint)
+            is_in_doubt = _may_work_for_clients(failed[-1], cluster, ledger)
+            symptom = Symptom.SQL_ENDPOINT_UNREACHABLE if is_in_doubt else Symptom.SQL_ENDPOINT_DOWN
+            ledger.report(symptom, None, failed[0].t - failed[0].seconds, detail=latest.endpoint)
+
+
+def _may_work_for_clients(failure: SqlProbeRound, cluster: Cluster, ledger: Ledger) -> bool:
+    """Return whether the endpoint may fail only for the console, as behind a firewall or under a private name."""
+    if failure.has_connected or ledger.find(Symptom.SQL_ENDPOINT_DOWN, None):
+        return False
+    rates = cluster.sql.measure_rates(cluster.t)
+    is_serving = rates is not None and rates.successes > MIN_CLIENT_OPS
+    is_refused = failure.result is ConnectResult.REFUSED
+    if cluster.sql.has_reached_endpoint:
+        return is_serving and not is_refused
+    return is_serving or not is_refused or ledger.find(Symptom.SQL_ENDPOINT_UNREACHABLE, None) is not None

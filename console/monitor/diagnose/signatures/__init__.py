@@ -33,6 +33,7 @@ class Clue(StrEnum):
     ALIVE_BUT_REFUSED = "alive-but-refused"
     CAME_BACK = "came-back"  # the port responded again within seconds
     SILENT_END = "silent-end"  # the process exited with no known reason
+    HIDDEN_BY_PROXY = "hidden-by-proxy"  # requests time out, and a proxy hides whether the server accepted them
     LOST_WHILE_RUNNING = "lost-while-running"  # an open port closed, and other sources also miss the server
     SILENT_ITSELF = "silent-itself"  # the server accepts connections and never responds, rather than a proxy
     LONG_SILENCE = "long-silence"
@@ -79,6 +80,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         probe: The read-only check that the console can run to confirm it.
         settle_s: How long an inferred diagnosis may still change.
         pd_sees: False if PD cannot notice the fault.
+        lookalike: A fault that the evidence cannot rule out. The text must hold for both, and neither is certain.
         when: Field overrides that apply if a clue is present. The last match wins.
     """
 
@@ -104,7 +106,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     topic: str = ""  # key for platform-specific `action` and `confirm` text
     settle_s: float = 15.0
     pd_sees: bool = True
-    states_silent_end: bool = False  # the headline reports the silent exit, so the evidence does not repeat it
+    lookalike: FaultType | None = None
     when: Mapping[str, Mapping[str, Any]] = {}
 
     @property

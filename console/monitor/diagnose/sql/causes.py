@@ -204,7 +204,7 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
     if Layer.TIDB in facts.hops and not facts.hops[Layer.TIDB].is_healthy:
         return _explain_hop(facts, Layer.TIDB)
     action = _PROXY_ACTION
-    is_rejection = latest.result is not ConnectResult.SILENT
+    is_rejection = latest.result not in (ConnectResult.SILENT, ConnectResult.UNREACHABLE)
     servers = list_components(facts.cluster, Role.TIDB)
     missed_times = (facts.cluster.get_port_probe(name).missed_at or 0.0 for name in servers)
     has_silent_server = max(missed_times, default=0.0) > max(0.0, latest.t - MAX_EVIDENCE_AGE_S)
@@ -437,6 +437,19 @@ def _describe_ddl(facts: _Facts, *, can_be_index: bool) -> tuple[str, ...]:
     return ()
 
 
+def _explain_unreachable_endpoint(facts: _Facts) -> SqlExplanation | None:
+    """Name no cause if only the console is known to be affected."""
+    if Symptom.SQL_ENDPOINT_UNREACHABLE not in facts.symptoms:
+        return None
+    return SqlExplanation(
+        None,
+        SqlCause.UNKNOWN,
+        f"The console cannot connect to the SQL endpoint {facts.cluster.sql.rounds[-1].endpoint}.",
+        "Check the address, and connect to it from a client's host.",
+        ("It may be down, or only unreachable from this host.",),
+    )
+
+
 _RULES: tuple[Callable[[_Facts], SqlExplanation | None], ...] = (
     _explain_endpoint,
     _explain_blocker,
@@ -446,4 +459,5 @@ _RULES: tuple[Callable[[_Facts], SqlExplanation | None], ...] = (
     _explain_failed_hop,
     _explain_database_time,
     _explain_missing_requests,
+    _explain_unreachable_endpoint,
 )

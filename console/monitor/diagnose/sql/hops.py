@@ -78,6 +78,6 @@ def _check_sql_servers(cluster: Cluster) -> HopResult | None:
 
 def _check_endpoint(cluster: Cluster) -> HopResult | None:
     latest = cluster.sql.find_round(cluster.t)
-    if latest is None or (latest.is_greeting_only and not latest.has_failed):
+    if latest is None or not cluster.sql.has_reached_endpoint or (latest.is_greeting_only and not latest.has_failed):
         return None
     return HopResult(not latest.has_failed, f"the endpoint {latest.result}")

@@ -84,7 +84,7 @@ def _are_totals_waiting(cluster: Cluster) -> bool:
 
 def _find_endpoint_failure(cluster: Cluster) -> float | None:
     """Return since when every connection to the SQL endpoint has failed, or None if the last two have not."""
-    rounds = cluster.sql.rounds
+    rounds = cluster.sql.rounds if cluster.sql.has_reached_endpoint else ()
     if len(rounds) < 2 or cluster.sql.find_round(cluster.t) is None or not all(each.has_failed for each in rounds[-2:]):
         return None
     failed = [each for each in rounds if each.has_failed]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from console.model.crash import SIGNAL_BASE
+from console.model.crash import SIGNAL_BASE, EndReason
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.platforms.processes.lab import SHOW_LIMITS, read_limits
 from console.util.finite_number import parse_int
@@ -53,7 +53,7 @@ def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, st
         running=False,
         exit_code=_read_exit_code(properties),
         oom=properties.get("Result") == "oom-kill",
-        reason=f"has no unit {unit}" if properties.get("LoadState") == "not-found" else "",
+        reason=_explain_missing_status(unit, properties),
     )
 
 
@@ -84,6 +84,13 @@ def read_memory_bytes(properties: Mapping[str, str]) -> int:
 def _read_stat_field(properties: Mapping[str, str], field: int) -> int | None:
     fields = properties.get("stat", "").split()
     return parse_int(fields[field]) if field < len(fields) else None
+
+
+def _explain_missing_status(unit: str, properties: Mapping[str, str]) -> str:
+    """Return an empty string if the unit has an exit status. systemd discards that of a disabled unit."""
+    if properties.get("LoadState") == "not-found":
+        return f"has no unit {unit}"
+    return "" if parse_int(properties.get("ExecMainCode")) else EndReason.EXITED
 
 
 def _read_exit_code(properties: Mapping[str, str]) -> int:

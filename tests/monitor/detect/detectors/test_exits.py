@@ -14,6 +14,7 @@ from console.model.crash import EndReason
 from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.monitor.detect.crashes import ExpectedExit, list_crashes
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
+from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.util.structs import replace
 from tests.monitor.detect.builders import ENDED, end_server
 from tests.support.results import format_session
@@ -46,6 +47,7 @@ def format_summary(pipeline: DiagnosisPipeline, *records: FaultRecord) -> str:
         pytest.param("pd1", 1, {"signal": "2"}, "stop", id="PD was sent SIGINT"),
         pytest.param("tikv1", 130, {}, "stop", id="SIGINT"),
         pytest.param("tikv1", None, {"reason": EndReason.SHUT_DOWN}, "stop", id="no code, but a logged shutdown"),
+        pytest.param("tikv1", None, {"reason": EndReason.EXITED, "logs_shutdown": True}, "stop", id="lost status"),
         pytest.param("tikv1", 137, {}, "kill", id="SIGKILL"),
         pytest.param("tikv1", 131, {}, "kill", id="SIGQUIT"),
         # The runtime sets 128 if the program never ran, so it can neither have crashed nor shut down.
@@ -66,12 +68,15 @@ def test_segfault_during_injected_stop_counts_as_crash() -> None:
     assert count_crashes(pipeline, [injected_stop]) == 1
 
 
-def test_exit_without_status_may_be_kill_or_crash() -> None:
-    pipeline = end_server("tikv1", code=None, reason=EndReason.SILENT)
+@pytest.mark.parametrize("reason", [EndReason.SILENT, EndReason.EXITED, ""])
+def test_exit_without_status_may_be_kill_or_crash(reason: str) -> None:
+    pipeline = end_server("tikv1", code=None, reason=reason)
 
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
-    assert diagnosed.diagnosis.narrative.startswith("tikv1 exited abruptly")
+    assert diagnosed.diagnosis.confidence < MIN_CERTAIN_CONFIDENCE
+    assert diagnosed.diagnosis.sections.headline.endswith("left no exit status.")
+    assert diagnosed.diagnosis.sections.cause == ("Unknown.", "It may be a killed process or a crash.")
     assert "possible: tikv1" in format_summary(pipeline)
 
     # An injected kill explains the exit.
