@@ -59,8 +59,7 @@ MISSING_KINDS: Mapping[str, str] = {
 
 class _ContainerHooks(SignalHooks):
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
-        if ends_process:
-            assert isinstance(lab, DockerLab)
+        if ends_process and isinstance(lab, DockerLab):  # The in-process simulator has no engine.
             await require_plain_namespace(lab, target, spec.id)
         return {}
 
