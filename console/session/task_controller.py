@@ -21,7 +21,7 @@ class Launcher(Protocol):
     task_view: View | None
     verdicts: tuple[str, ...]
 
-    async def plan(self, task: Task) -> TaskPlan: ...
+    async def plan(self, task: Task, location: str = "") -> TaskPlan: ...
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None: ...
     def stop(self, reason: str) -> None: ...
     def fast_forward(self) -> None: ...
@@ -52,9 +52,9 @@ class TaskController:
             self._launcher = self._launcher or launcher  # A concurrent call may have finished first.
         return self._launcher
 
-    async def plan(self, task: Task) -> TaskPlan:
+    async def plan(self, task: Task, location: str = "") -> TaskPlan:
         launcher = await self._load()
-        return TaskPlan(task=task, problem=UNAVAILABLE) if launcher is None else await launcher.plan(task)
+        return TaskPlan(task=task, problem=UNAVAILABLE) if launcher is None else await launcher.plan(task, location)
 
     async def rerun(self, plan: TaskPlan) -> None:
         await self._load()

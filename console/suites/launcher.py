@@ -66,7 +66,7 @@ class TaskLauncher:
 
     # Planning
 
-    async def plan(self, task: Task) -> TaskPlan:
+    async def plan(self, task: Task, location: str = "") -> TaskPlan:
         session = self._session
         if obstacle := self._find_obstacle():
             return TaskPlan(task=task, problem=obstacle)
@@ -76,7 +76,7 @@ class TaskLauncher:
         if task is Task.TUNE:
             return task_plans.plan_tuning(session, await self._harness.find_scratch())
         try:
-            return await (self._plan_app_test() if task is Task.APP_TEST else self._plan_cluster_test())
+            return await (self._plan_app_test() if task is Task.APP_TEST else self._plan_cluster_test(location))
         except (TrialError, NotReadyError) as error:
             return TaskPlan(task=task, problem=str(error))
 
@@ -87,11 +87,13 @@ class TaskLauncher:
         is_scratch = await self._harness.find_scratch() is not None
         return task_plans.plan_app_test(self._session, self._shell.cluster, is_scratch=is_scratch)
 
-    async def _plan_cluster_test(self) -> TaskPlan:
+    async def _plan_cluster_test(self, location: str) -> TaskPlan:
         if self._session.application.settings is not None:
             problem = "this console measures an app (--url, or [app] in the config); run `chaos-console cluster test`"
             raise TrialError(problem, ExitCode.USAGE)
-        test = await prepare_test(self._harness, SCENARIOS, shell=self._shell)
+        test = await prepare_test(
+            self._harness, SCENARIOS, location=location, shell=self._shell.select_location(location)
+        )
         plan = task_plans.plan_cluster_test(test)
         self._planned = (plan, test)
         return plan
@@ -184,9 +186,8 @@ class TaskLauncher:
         self._planned = None
         if not plan.is_complete(selection):
             test.plan = [each for each in test.plan if get_selectable_name(each.scenario.name) in selection]
-            test.report.shell = replace(
-                self._shell, only=tuple(name for name in plan.available_names if name in selection)
-            )
+            only = tuple(name for name in plan.available_names if name in selection)
+            test.report.shell = replace(test.report.shell, only=only)
         return test
 
     def stop(self, reason: str) -> None:

@@ -25,8 +25,10 @@ class ShellOptions(Struct, frozen=True, kw_only=True):
 
     def select_failures(self, checklist: Checklist) -> ShellOptions:
         """Return the options that repeat the scenarios that did not pass, in the same location."""
-        location = () if "--location" in self.test else checklist.list_rerun_location()
-        return replace(self, only=checklist.list_failures() or self.only, test=(*self.test, *location))
+        return replace(self.select_location(checklist.rerun_location), only=checklist.list_failures() or self.only)
+
+    def select_location(self, name: str) -> ShellOptions:
+        return replace(self, test=(*self.test, "--location", name)) if name and "--location" not in self.test else self
 
     def format_command(self, command: str) -> str:
         """Return a command such as `cluster test` with these options."""

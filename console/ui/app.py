@@ -294,14 +294,14 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         dashboard.zoom_stores()
 
     def show_tasks(
-        self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+        self, task: Task, rerun: Checklist | None = None, *, is_confirmed: bool = False, is_quick: bool = False
     ) -> None:
         from console.ui.screens.tasks import TasksScreen
 
         if isinstance(self.current, TasksScreen):
             self.current.select_task(task, is_quick=is_quick)
         else:
-            self.push_screen(TasksScreen(task, only, is_confirmed=is_confirmed, is_quick=is_quick))
+            self.push_screen(TasksScreen(task, rerun, is_confirmed=is_confirmed, is_quick=is_quick))
 
     def show_results(self, checklist: Checklist, scenario: str = "") -> None:
         from console.ui.screens.results import ResultsScreen

@@ -80,6 +80,18 @@ def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     run_in_session(script)
 
 
+@pytest.mark.parametrize("location", ["zone=a", "zone=b"])
+def test_plan_takes_down_the_requested_location(run_in_session, location):
+    async def script(session):
+        plan = await session.live.launcher.plan(Task.CLUSTER_TEST, location)
+        assert plan.options[-2:] == ("--location", location)
+
+        session.live.launcher.start(plan, ["zone-kill"])
+        assert [row.location for row in (await wait_for_result(session)).rows] == [location]
+
+    run_in_session(script, zones=3)
+
+
 def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
     async def script(session):
         await start_test(session, "store-kill", "store-pause", "pd-leader-kill")

@@ -174,7 +174,8 @@ class FakeTasks:
 
     session: FakeSession
 
-    async def plan(self, task: Task) -> TaskPlan:
+    async def plan(self, task: Task, location: str = "") -> TaskPlan:
+        self.session.planned_location = location
         return replace(checklists.PLANS[task], problem=self.session.shown.disarmed)
 
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
@@ -214,6 +215,7 @@ class FakeSession:
     unavailable: str = ""  # if set, run, ticket and search queries raise UnavailableError with this message
     found: tuple[SearchResult, ...] = screen_data.SEARCH_RESULTS
     eased: bool = False
+    planned_location: str = ""
     _version: int = 0
 
     def _record(self, name: str, *args: Any) -> None:

@@ -257,10 +257,10 @@ class Checklist(Struct, frozen=True, kw_only=True):
         rows = (row for row in self.rows if not row.is_settled and row.skip in (None, Skip.UNREACHED))
         return tuple(dict.fromkeys([*(row.rerun_as for row in rows if row.rerun_as), *self.also_rerun]))
 
-    def list_rerun_location(self) -> tuple[str, ...]:
-        """Return the option that makes a rerun take down the same host or zone as a scenario that did not pass."""
-        location = next((row.location for row in self.ranked_rows if row.location and not row.is_settled), "")
-        return ("--location", location) if location else ()
+    @property
+    def rerun_location(self) -> str:
+        """The host or zone of the worst scenario that did not pass, which a rerun must take down again."""
+        return next((row.location for row in self.ranked_rows if row.location and not row.is_settled), "")
 
     @property
     def can_fast_forward(self) -> bool:

@@ -181,8 +181,12 @@ class ConsistencyApi(Protocol):
 class TasksApi(Protocol):
     """Plans tasks and starts tests. A test's progress is in `View.checklist`."""
 
-    async def plan(self, task: Task) -> TaskPlan:
-        """Describe what a task would do, or why it cannot start. This can take several seconds."""
+    async def plan(self, task: Task, location: str = "") -> TaskPlan:
+        """Describe what a task would do, or why it cannot start. This can take several seconds.
+
+        Args:
+            location: The host or zone that a cluster test takes down. By default, the test chooses.
+        """
 
     def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
         """Run the selected scenarios of a plan. Raises RefusedError."""

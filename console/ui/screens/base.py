@@ -112,7 +112,7 @@ class ScreenApp(BaseApp, inherit_bindings=False):
 
     @abstractmethod
     def show_tasks(
-        self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+        self, task: Task, rerun: Checklist | None = None, *, is_confirmed: bool = False, is_quick: bool = False
     ) -> None:
         """Open the task launcher. The arguments are those of `TasksScreen`."""
 
@@ -509,7 +509,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             self.load_in_background(partial(self._rerun_on_simulator, plan), "rerun")
         else:
             is_latest = latest is not None and latest.id == checklist.id and not checklist.is_background
-            self.console.show_tasks(checklist.task, checklist.list_failures(), is_confirmed=is_latest)
+            self.console.show_tasks(checklist.task, checklist, is_confirmed=is_latest)
 
     async def _rerun_on_simulator(self, plan: TaskPlan) -> None:
         if (live := self.console.live) is not None:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection
 
 from textual.app import ComposeResult
 
+from console.model.results.checklist import Checklist
 from console.model.session.session_api import RefusedError
 from console.model.session.tasks import Task, TaskChoice, TaskPlan, format_estimate, is_simulator_only
 from console.model.view import View
@@ -112,7 +112,7 @@ class TasksScreen(ConsoleScreen):
     """The launcher (`n`). Pressing `enter` on a displayed plan is the only confirmation.
 
     Args:
-        only: The scenarios to check initially. By default, all of them.
+        rerun: The test whose failures are checked initially. By default, all scenarios are.
         is_confirmed: Start them as soon as they are planned, unless the plan is blocked.
         is_quick: On the simulator, offer the quick test.
     """
@@ -124,10 +124,10 @@ class TasksScreen(ConsoleScreen):
     PLACES = (Where.TASKS, Where.OVER, Where.SCREEN, Where.LIST)
 
     def __init__(
-        self, task: Task, only: Collection[str] = (), *, is_confirmed: bool = False, is_quick: bool = False
+        self, task: Task, rerun: Checklist | None = None, *, is_confirmed: bool = False, is_quick: bool = False
     ) -> None:
         super().__init__()
-        self._only = only
+        self._rerun = rerun
         self._is_confirmed = is_confirmed
         self._is_quick = is_quick
         self._has_early_enter = False
@@ -146,7 +146,7 @@ class TasksScreen(ConsoleScreen):
         self._is_quick = is_quick
         self._has_early_enter = False
         self._plan_text.current = task
-        self._only = ()
+        self._rerun = None
         self._is_confirmed = False
         self._request_plan()
 
@@ -169,14 +169,15 @@ class TasksScreen(ConsoleScreen):
         elif live is None or self.console.read_only:
             plan = TaskPlan(task=task, problem=self.console.disabled_key_message)
         else:
-            plan = await live.launcher.plan(task)
+            plan = await live.launcher.plan(task, self._rerun.rerun_location if self._rerun else "")
         if self._is_confirmed and self.console.view.checklist is not None:
             plan = replace(plan, earlier_figures=self.console.view.checklist.list_figures())
         self._show_plan(plan.quick_test if self._is_quick and plan.quick_test else plan)
 
     def _show_plan(self, plan: TaskPlan) -> None:
         self._scenarios.plan = plan
-        self._scenarios.checked = set(self._only or plan.preselected or plan.available_names)
+        failures = self._rerun.list_failures() if self._rerun else ()
+        self._scenarios.checked = set(failures or plan.preselected or plan.available_names)
         self._scenarios.rebuild()
         self._scenarios.select_row(next((name for name in plan.available_names if name in self._scenarios.checked), ""))
         self._redraw()

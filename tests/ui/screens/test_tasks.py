@@ -101,13 +101,22 @@ async def test_finished_test_shows_its_results_and_reruns_the_failures():
     async with open_app(size=(80, 24), view=build_view(RUNNING)) as ui:
         await ui.show(build_view(FAILED))
         assert "FAIL   1 passed, 1 failed" in ui.screen_text
+        assert "Enable HTTP health checks" in ui.screen_text
 
         await ui.press("escape", "enter")  # Close the summary, and open the failed scenario.
-        for text in ("Requests hung until the revert", "Enable HTTP health checks", "stalled 40s", "F rerun failures"):
+        for text in ("Requests hung until the revert", "stalled 40s", "F rerun failures"):
             assert text in ui.screen_text
 
         await ui.press("F")
         assert ui.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
+
+
+async def test_rerun_takes_down_the_location_that_failed():
+    passed, failed = FAILED.rows
+    checklist = replace(FAILED, rows=(replace(passed, location="zone=a"), replace(failed, location="zone=b")))
+    async with open_app(view=build_view(checklist)) as ui:
+        await ui.press("F")
+        assert ui.session.planned_location == "zone=b"
 
 
 async def test_arming_does_not_start_a_blocked_rerun():
@@ -212,7 +221,7 @@ async def test_enter_before_the_plan_starts_only_a_simulated_test(is_simulated, 
     quick = replace(plan, options=("--sim",), preselected=("tidb-pause",))
     is_planned = asyncio.Event()
 
-    async def plan_slowly(_launcher, _task):
+    async def plan_slowly(_launcher, _task, _location):
         await is_planned.wait()
         return replace(plan, quick_test=quick if is_simulated else None)
 
