@@ -147,7 +147,7 @@ def _convert_figures(cells: dict[str, str], client_impact: str) -> ClientFigures
         stall=stall,
         errors=errors,
         timeouts=timeouts if "timeouts" in cells else None,
-        is_count_partial=not cells["errors"][:1].isdigit(),
+        is_count_partial=not cells["errors"][:1].isdecimal(),
     )
 
 

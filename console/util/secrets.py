@@ -58,7 +58,7 @@ def _is_own_word(secret: str) -> bool:
     if not _MAY_BE_OWN_WORD.fullmatch(secret):
         return False
     word = secret.lower().encode()
-    whole = re.compile(rb"(?<!\d)%b(?!\d)" % word if word.isdigit() else re.escape(word))
+    whole = re.compile(rb"(?<!\d)%b(?!\d)" % word if secret.isdecimal() else re.escape(word))
     files = (path for path in Path(__file__).parents[1].rglob("*") if path.suffix in _OWN_FILE_SUFFIXES)
     try:
         return any(word in text and whole.search(text) for text in (path.read_bytes().lower() for path in files))

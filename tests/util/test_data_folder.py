@@ -9,7 +9,7 @@ import pytest
 import console
 from console.model.session.tasks import Task
 from console.suites.checklist import create_checklist
-from console.suites.cluster.lifecycle import finish_test
+from console.suites.cluster.lifecycle import publish_report
 from console.suites.cluster.results import ClusterReport
 from console.util.data_folder import claim_path
 from console.util.structs import replace
@@ -34,7 +34,7 @@ def test_taken_name_gets_a_number(tmp_path: Path, is_folder: bool) -> None:
 def test_tests_that_start_in_the_same_second_keep_both_reports(tmp_path: Path) -> None:
     reports = [ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30) for name in ("east", "west")]
     blank = create_checklist(Task.CLUSTER_TEST, "", "SIMULATED")
-    east, west = [finish_test(replace(blank, project=report.project), report, tmp_path)[1] for report in reports]
+    east, west = [Path(publish_report(replace(blank, project=each.project), each, tmp_path).page) for each in reports]
     assert "test of east" in east.read_text()
     assert "test of west" in west.read_text()
 

@@ -52,7 +52,7 @@ def name_program(command: Sequence[str], directory: str) -> str:
     """
     for word in _list_operands(command):
         *folders, file = PurePath(word).parts or [""]
-        if _LAUNCHER.fullmatch(file) or set(word) & set("={@") or "://" in word or word[:1].isdigit():
+        if _LAUNCHER.fullmatch(file) or set(word) & set("={@") or "://" in word or word[:1].isdecimal():
             continue
         stem = _FILE_SUFFIX.sub("", file.partition(":")[0])  # A colon precedes an attribute or an image tag.
         is_qualified = stem == file.partition(":")[0] and not folders  # A Java class or a Python module.

@@ -62,9 +62,12 @@ def name_failed(server: str) -> History:
     return History([crash(90)], frames=[Frame("bob", 50, 120, named=frozenset([server]))])
 
 
-def pass_test(waited_s: float, lost_write_reads: tuple[float, ...] = (), verdict: str = "PASS") -> History:
+def pass_test(
+    waited_s: float, lost_write_reads: tuple[float, ...] = (), verdict: str = "PASS", recovery: str = "fail"
+) -> History:
     not_run = {"name": "zone-kill", "result": "FAIL", "explanation": "", "servers": ["tikv1"]}
     passed = {"name": "zone-kill-other", "result": verdict, "explanation": "", "servers": ["tikv0"]}
+    passed["checks"] = [{"name": "failover-within-rto", "status": recovery}]
     result = json.dumps({"rto_s": 30, "scenarios": [not_run, passed]})
     return History(
         [inject("tester", "tikv0", 100, 160)],
@@ -131,6 +134,7 @@ INCIDENT = Statement("bob", 91, "unknown", ("cluster",), is_confident=False, at=
         ("healthy_cluster", *(History(statements=[INCIDENT], slowdowns=[at]) for at in (89, 60))),
         ("causes", *(replace(diagnose("endpoint-down", "proxy"), proxy_refusals=[at]) for at in (90, 60))),
         ("near_misses", pass_test(31), pass_test(32)),
+        ("recovery_bounds", pass_test(35, verdict="FAIL"), pass_test(35, verdict="FAIL", recovery="pass")),
         ("long_disruptions", pass_test(10), pass_test(50)),
         ("lost_writes", pass_test(10), pass_test(10, lost_write_reads=(150,))),
         ("passes_are_tested", pass_test(10), replace(pass_test(10), causes=[])),
