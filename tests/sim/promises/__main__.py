@@ -28,7 +28,10 @@ from .simulation import simulate
 MAX_RUN_S = 300  # in real time
 MEMORY_FOLDER = "/dev/shm"
 LAZY_MODULES = (
-    *(f"console.cli.commands.{name}" for name in ("inject", "injections", "status", "cluster")),
+    *(
+        f"console.cli.commands.{name}"
+        for name in ("inject", "injections", "status", "cluster", "experiments.experiment")
+    ),
     *("console.session.one_shot_injector", "console.monitor.observe.read_probes.reading_client", "aiomysql"),
     *(f"console.platforms.{name}" for name in ("kubernetes.platform", "processes.platform")),
 )

@@ -46,6 +46,9 @@ def generate_directed_plans(seed: int) -> Iterator[Plan]:
         yield _generate_secret_fault(seed, rng)
     if seed % PERIOD == 1:
         yield _generate_quorum_attempt(seed, rng)
+    if seed % PERIOD == 3:
+        generate_steps = _EARLY_ENDS[seed // PERIOD % len(_EARLY_ENDS)]
+        yield Plan(replace(SETUP, seed=seed, limit=3, traffic="steady"), tuple(generate_steps(rng)))
 
 
 def _generate_test(seed: int, rng: Random) -> Plan:
@@ -81,3 +84,43 @@ def _generate_quorum_attempt(seed: int, rng: Random) -> Plan:
         steps.append(Step(WARM_UP_S, USERS[len(times) - 2], "cut-at-request", delay, rng.uniform(0.3, 1.2)))
     steps += (Step(at, USERS[i], "inject", (rng.choice(COMMON_FAULTS), f"{role}{i}"), 20) for i, at in enumerate(times))
     return Plan(replace(SETUP, seed=seed, limit=3, remote_users=USERS, **counts), tuple(steps))
+
+
+def _follow_an_experiment(rng: Random) -> Iterator[Step]:
+    """Inject a fault between an experiment's own revert and its end."""
+    words = (rng.choice(("kill", "pause")), "tikv1")
+    yield Step(WARM_UP_S, "alice", "experiment", words, 90)
+    yield Step(WARM_UP_S + rng.randint(60, 90), "bob", "inject", words, 120)
+
+
+def _follow_a_lost_response(rng: Random) -> Iterator[Step]:
+    """Inject a fault on a target whose earlier revert has succeeded, but will be retried."""
+    words = (rng.choice(("kill", "pause")), "tikv1")
+    yield Step(WARM_UP_S, "alice", "inject", words, 10)
+    yield Step(WARM_UP_S + 5, "alice", "cut-at-request", ("call", "0", "response", "lost"), rng.randint(220, 250))
+    yield Step(WARM_UP_S + 200, "bob", "inject", words, 120)
+
+
+def _share_a_home(rng: Random) -> Iterator[Step]:
+    """Use one data directory on two hosts."""
+    other = f"alice@{rng.choice(('older', 'newer'))}"
+    yield Step(WARM_UP_S, "alice", "inject", (rng.choice(COMMON_FAULTS), "tikv1", *rng.choice(([], ["--watch"]))), 70)
+    yield Step(WARM_UP_S + 6, other, "look", (rng.choice(("status", "injections")),))
+    yield Step(WARM_UP_S + 12, other, "inject", ("cpu", "pd1"), 20)
+    yield Step(WARM_UP_S + 18, other, "dashboard", ("idle",), 10)
+    yield Step(WARM_UP_S + 22, other, rng.choice(("terminate-watchdog", "power-off", "kill-watchdog")))
+
+
+def _lock_the_database(rng: Random) -> Iterator[Step]:
+    """Hold a lock during a fault or its revert. Then another user injects the same fault, which a repeat would end."""
+    words = (rng.choice(("kill", "pause")), "tikv1")
+    if rng.random() < 0.5:
+        yield Step(WARM_UP_S, "alice", "dashboard", ("idle",), 100)
+    yield Step(WARM_UP_S + 4, "alice", "inject", words, 60)
+    yield Step(WARM_UP_S + 10, "alice", "lock-database", (), rng.choice((45, 120, 120)))
+    if rng.random() < 0.6:
+        yield Step(WARM_UP_S + rng.randint(11, 50), "alice", "kill-switch")
+    yield Step(WARM_UP_S + 110, "bob", "inject", words, 60)
+
+
+_EARLY_ENDS = (_follow_an_experiment, _share_a_home, _lock_the_database, _follow_a_lost_response)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 KEPT = ""  # A checker yields this for a case that has exercised its promise, and a sentence if the case has broken it.
+STARTUP_S = 0.05  # A command that is killed or suspended within this time has not asked for anything yet.
 
 
 @dataclass(eq=False)
@@ -25,6 +26,7 @@ class Request:
     called: float = math.inf  # when its first platform call was sent
     answered: float = math.inf  # when the user got the result
     is_probe: bool = False  # It tests whether the healed lab accepts faults.
+    is_scripted: bool = False  # A test or an experiment decides when it ends.
     selector: str = ""  # the target, as the user wrote it
 
 
@@ -47,6 +49,15 @@ class Cause:
 
     def is_active_during(self, began: float, ended: float) -> bool:
         return self.began < began and ended < self.ended
+
+
+@dataclass
+class Undo:
+    """A platform call that removed a cause."""
+
+    cause: Cause
+    user: str
+    sent: float
 
 
 @dataclass
@@ -198,6 +209,7 @@ class Frame:
 class History:
     # Ground truth
     causes: list[Cause] = field(default_factory=list)
+    undos: list[Undo] = field(default_factory=list)
     quorum_losses: list[QuorumLoss] = field(default_factory=list)
     leader_changes: list[float] = field(default_factory=list)  # of PD
     slow_evictions: dict[str, float] = field(default_factory=dict)  # when PD first evicted each store on its own
@@ -207,6 +219,7 @@ class History:
     watchdog_losses: list[WatchdogLoss] = field(default_factory=list)
     sessions: list[Span] = field(default_factory=list)  # of dashboards, `inject --watch` and `cluster test`
     suspensions: list[Span] = field(default_factory=list)  # of a user's consoles and commands
+    database_locks: list[Span] = field(default_factory=list)
     crash_periods: list[CrashPeriod] = field(default_factory=list)
     markers: dict[str, Span] = field(default_factory=dict)  # the owner and first write, by injection ID
     client_requests: list[ClientRequest] = field(default_factory=list)  # of the workload of `cluster test`

@@ -16,6 +16,7 @@ import pwd
 import queue
 import random
 import signal
+import socket
 import sys
 import threading
 import time
@@ -39,6 +40,7 @@ from .history import History, Span
 from .link import Link
 
 PROCESS: contextvars.ContextVar[Process | None] = contextvars.ContextVar("process", default=None)
+UPTIME_S_BY_MACHINE = {"": 5000.0, "older": 90_000.0, "newer": 0.0}
 
 
 @dataclass
@@ -48,6 +50,7 @@ class User:
     link: Link
     is_remote: bool
     is_old: bool
+    machine: str = ""  # empty for the first one that uses this home directory
 
 
 @dataclass(eq=False)
@@ -209,7 +212,7 @@ class Host:
     def _install_clocks(self) -> None:
         time.monotonic = time.perf_counter = self.loop.time
         time.thread_time = lambda: 0.0  # Otherwise, a CPU budget sleeps at other times in each run of a seed.
-        time.clock_gettime = lambda _: self.loop.time()
+        time.clock_gettime = lambda _: self.loop.time() + UPTIME_S_BY_MACHINE[_get_machine()]
         time.time = lambda: self._world.spec.epoch + self.loop.time()
         random.seed(self._world.spec.seed)
         uuid.uuid4 = lambda: uuid.UUID(int=random.getrandbits(128))
@@ -234,17 +237,18 @@ class Host:
         asyncio.Handle._run = run_in_process
         os.getpid = lambda: getattr(PROCESS.get(), "pid", 1)
         pwd.getpwuid = lambda _: pwd.struct_passwd((PROCESS.get().user.name, "", 0, 0, "", "/nonexistent", ""))
-        _replace_everywhere(leases.is_process_running, lambda pid: self.processes[pid].is_alive)
+        _replace_everywhere(leases.is_process_running, lambda pid: bool(self._read_process_stat(pid)[0]))
         _replace_everywhere(leases.read_process_stat, self._read_process_stat)
         self.loop.add_signal_handler = self._add_signal_handler
         self.loop.remove_signal_handler = lambda number: bool(PROCESS.get().signal_handlers.pop(number, None))
-        leases.read_boot_id.__code__ = (lambda: "boot").__code__  # Many modules have imported it.
+        leases._read_linux_boot_id = lambda: f"boot{_get_machine()}"
+        socket.gethostname = lambda: f"host{_get_machine()}"
         _replace_everywhere(watchdog.spawn_watchdog, self._spawn_watchdog)
         watchdog_process.keep_watchdog_ready = lambda _: contextlib.nullcontext()
 
     def _read_process_stat(self, pid: int) -> tuple[str, str]:
         process = self.processes.get(pid)
-        if process is None or not process.is_alive:
+        if process is None or not process.is_alive or process.user.machine != _get_machine():
             return "", ""
         return "T" if process.suspensions else "R", ""
 
@@ -263,6 +267,10 @@ class Host:
         offline_check.list_nearby_addresses = list
         lab_opening.require_unchanged_source = lambda: None
         factory._start_recording = lambda *_: (None, "")
+
+
+def _get_machine() -> str:
+    return process.user.machine if (process := PROCESS.get()) else ""
 
 
 def _replace_everywhere(function: Callable, replacement: Callable) -> None:

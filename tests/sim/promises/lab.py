@@ -31,7 +31,7 @@ from console.sim.physics.world import World
 from console.sim.sql_driver import SimulatedConnection
 from console.util.structs import replace
 
-from .history import Cause, Request
+from .history import Cause, Request, Undo
 from .host import PROCESS
 from .truth import Truth
 
@@ -191,10 +191,28 @@ class SharedLab(Lab):
         await self._signal(instance, self.world.calls.pause, self.truth.add_freeze)
 
     async def start(self, instance: str) -> None:
-        await self.change(partial(self.world.calls.start, self.world.engine.containers[instance]))
+        container = self.world.engine.containers[instance]
+        await self.undo(
+            partial(self.world.calls.start, container),
+            lambda: [] if container.alive else self.truth.list_active(container, "exit"),
+        )
 
     async def unpause(self, instance: str) -> None:
-        await self.change(partial(self.world.calls.unpause, self.world.engine.containers[instance]))
+        container = self.world.engine.containers[instance]
+        list_causes = partial(self.truth.list_active, container, "freeze")
+        await self.undo(partial(self.world.calls.unpause, container), list_causes)
+
+    async def undo(self, action: Callable[[], SimOperation | None], list_causes: Callable[[], list[Cause]]) -> None:
+        """Send a call, and record who has removed the causes that are present when it arrives."""
+        user, sent = PROCESS.get().user.name, self.world.now
+
+        def undo_and_record() -> SimOperation | None:
+            causes = list_causes()
+            operation = action()
+            self.truth.history.undos += [Undo(cause, user, sent) for cause in causes]
+            return operation
+
+        await self.change(undo_and_record)
 
     async def _signal(self, instance: str, call: Callable, add_cause: Callable, grace_s: float = 0.0) -> None:
         container = self.world.engine.containers[instance]
@@ -270,7 +288,11 @@ class _HeldKind(FaultKind):
         return await lab.read(lambda: "it is active")
 
     async def revert(self, lab: SharedLab, undo: dict) -> None:
-        await lab.change(partial(lab.own_platform.release, undo["id"]))
+        platform, injection_id = lab.own_platform, undo["id"]
+        await lab.undo(
+            partial(platform.release, injection_id),
+            lambda: [platform.held_faults[injection_id].cause] if platform.is_held(injection_id) else [],
+        )
 
     async def verify(self, lab: SharedLab, undo: dict) -> list[Check]:
         if await lab.read(lambda: lab.own_platform.is_held(undo["id"])):

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
+from contextlib import closing
 
 from console.faults import watchdog
 from console.session.live import Session
+from console.storage.database import DATABASE_FILE
 
 from .history import History, Span, WatchdogLoss
 from .host import PROCESS, Host, Process, User
@@ -68,6 +71,13 @@ class ProcessSteps:
         if processes := self._list_processes(user, "console"):
             self._history.suspensions.append(Span(user.name, self._now(), self._now() + step.seconds))
             await asyncio.gather(*(self._host.suspend(process, step.seconds) for process in processes))
+
+    async def lock_database(self, user: User, step: Step) -> None:
+        """Hold the write lock, as a database browser with an unsaved edit does."""
+        self._history.database_locks.append(Span(user.name, self._now(), self._now() + step.seconds))
+        with closing(sqlite3.connect(user.home / DATABASE_FILE, isolation_level=None)) as connection:
+            connection.execute("BEGIN IMMEDIATE")
+            await asyncio.sleep(step.seconds)
 
     async def slow_release(self, user: User, step: Step) -> None:
         """Delay the next database write with which a watchdog releases its lease."""

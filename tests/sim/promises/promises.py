@@ -39,6 +39,7 @@ GUARANTEES = (
     Promise(checkers.check_revert, 10),
     Promise(checkers.check_expiry, 100),
     Promise(revert_checkers.check_requested_reverts, 100),
+    Promise(revert_checkers.check_faults_last, 100),
     Promise(revert_checkers.check_watchdog_is_replaced, 1),
     Promise(revert_checkers.check_overdue_is_reported, 1),
     Promise(revert_checkers.check_not_applied, 5),

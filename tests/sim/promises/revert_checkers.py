@@ -10,13 +10,14 @@ import re
 from collections.abc import Iterator
 
 from .duty import UNDO_S, choose_retry_limit, find_gap, find_replacement_deadline, is_covered, list_unattended
-from .history import KEPT, Cause, History, Request, Span
+from .history import KEPT, STARTUP_S, Cause, History, Request, Span
 from .plan import Setup
 
 SHUTDOWN_S = 30.0  # A server cannot be started before its graceful shutdown has ended.
 HELD_DISK_START_S = 24.0  # The simulated engine starts a container this slowly while a disk hangs.
 OVERDUE_S = 6.0  # The console calls a fault overdue about 5s after its expiry.
 MAX_STARTS = 3
+MIN_HUNG_S = 20.0  # A console that is suspended for longer may lose its faults.
 MARKER_DELETION_S = 120.0  # An owner tries to delete its marker for this long.
 BLOCKING_REFUSAL = re.compile(r"\b(STUCK|CONFLICT|BLAST_RADIUS|QUORUM):")
 
@@ -66,6 +67,37 @@ def _find_revert_deadline(history: History, cause: Cause, requested: float) -> f
         if gap.began < add_allowance(possible_at):
             possible_at = max(possible_at, gap.ended)
     return add_allowance(possible_at)
+
+
+def check_faults_last(history: History, setup: Setup) -> Iterator[str]:
+    """A fault is undone before its expiry only at its owner's request, or because its console or host has stopped."""
+    for undo in history.undos:
+        request = undo.cause.request
+        if request is None:
+            continue
+        # A call that was already on its way cannot be taken back, and the markers of 0.10.0 do not show a started fault.
+        is_unaware = undo.user != request.user and (undo.sent < request.answered or request.user in setup.old_users)
+        is_expired = undo.sent >= request.asked + request.duration_s
+        if is_expired or is_unaware or (undo.user == request.user and _may_end_early(history, request, undo.sent)):
+            yield KEPT
+        else:
+            yield f"{undo.user} undid {undo.cause} at {undo.sent:.1f}s, but it was to last {request.duration_s:g}s"
+
+
+def _may_end_early(history: History, request: Request, at: float) -> bool:
+    if request.refusal or request.answered > at or request.is_scripted:
+        return True
+    reverts = [each for each in history.revert_requests if set(each.ids) <= set(request.ids)]
+    reverts = [each for each in reverts if each.user == request.user and each.exited >= request.asked]
+    if any(each.at <= at + STARTUP_S for each in reverts):
+        return True
+    ends = [each.ended for each in history.sessions if each.user == request.user]
+    ends += [each.began for each in history.power_offs if each.user == request.user]
+    ends += [each.began for each in history.watchdog_losses if each.user == request.user and each.signal == "TERM"]
+    for suspension in history.suspensions:
+        if suspension.user == request.user and suspension.ended - suspension.began > MIN_HUNG_S:
+            ends.append(suspension.began + MIN_HUNG_S)
+    return any(request.asked <= end <= at for end in ends)
 
 
 def check_watchdog_is_replaced(history: History, _setup: Setup) -> Iterator[str]:

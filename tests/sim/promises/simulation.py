@@ -86,7 +86,8 @@ class _Simulation:
         for name in sorted({step.user for step in plan.steps} - {""}):
             link = Link(self._world.kernel.chance(name))
             is_remote, is_old = name in plan.setup.remote_users, name in plan.setup.old_users
-            self._users[name] = User(name, folder / name, link, is_remote, is_old)
+            account, _, machine = name.partition("@")  # `alice@older` shares the home directory of `alice`.
+            self._users[name] = User(name, folder / account, link, is_remote, is_old, machine)
         link = Link(self._world.kernel.chance("newcomer"))
         newcomer = User("newcomer", folder / "newcomer", link, is_remote=False, is_old=False)
         self._acceptance = Acceptance(plan, host, platform.truth, [newcomer, *self._users.values()])
@@ -128,7 +129,7 @@ class _Simulation:
     def _should_probe(self) -> bool:
         history = self._history
         mishaps = (history.bad_links, history.watchdog_losses, history.suspensions, history.crash_periods)
-        return bool(history.requests) and (self._is_sampled or any(mishaps))
+        return bool(history.requests) and (self._is_sampled or any(mishaps) or bool(history.database_locks))
 
     async def _settle(self) -> None:
         """Wait until the links are up, and every process has exited or has had the time to finish its work."""

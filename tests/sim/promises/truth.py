@@ -111,6 +111,10 @@ class Truth:
 
         return self.add_cause(kind, "freeze", server, request, is_present)
 
+    def list_active(self, server: SimContainer, effect: str) -> list[Cause]:
+        causes = [cause for cause in self._is_present if cause.ended == math.inf]
+        return [cause for cause in causes if (cause.server, cause.effect) == (server.service, effect)]
+
     def update(self) -> None:
         now = self.world.now
         exited = {cause.server for cause in self._is_present if cause.effect == "exit"}

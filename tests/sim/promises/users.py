@@ -17,13 +17,12 @@ from console.session.live import Session
 from console.util.structs import replace
 
 from .frames import read_frame
-from .history import Command, History, Listing, Request, RevertRequest, Statement
+from .history import STARTUP_S, Command, History, Listing, Request, RevertRequest, Statement
 from .host import PROCESS, Host, Process, User
 from .lab import REQUEST
 from .plan import Step
 
 FRAME_S = 1.0
-STARTUP_S = 0.05  # A command that is killed or suspended within this time has not asked for anything yet.
 CONFIDENT_FROM = 0.6  # Below this, a headline starts with "Most likely".
 ASKED_KIND = contextvars.ContextVar("asked kind", default="")
 IS_PROBE = contextvars.ContextVar("is probe", default=False)
@@ -54,6 +53,7 @@ class Users:
                 allows_quorum_loss=asked.allow_quorum_loss,
                 is_secret=ASKED_KIND.get() == "game-master" and not process.user.is_old,
                 is_probe=IS_PROBE.get(),
+                is_scripted=process.command in ("cluster", "experiment"),
                 selector=asked.selector,
             )
             self._history.requests.append(request)
@@ -119,6 +119,12 @@ class Users:
 
     async def test(self, user: User, step: Step) -> None:
         self._start(user, lambda process: self._run(process, "cluster", "test", *step.words, "--yes", "--json"))
+
+    async def experiment(self, user: User, step: Step) -> None:
+        """Run an experiment that reverts its fault after 5s, and then waits before it finishes."""
+        path = user.home.with_name(f"{user.name}.json")
+        path.write_text(json.dumps(_build_experiment(*step.words, wait_s=step.seconds)))
+        self._start(user, lambda process: self._run(process, "experiment", "run", str(path), "--json"))
 
     async def dashboard(self, user: User, step: Step) -> None:
         if not self._has_dashboard(user):
@@ -212,3 +218,28 @@ class Users:
         faults = [(each.kind, each.component, "") for each in view.active]
         faults += [(each.kind, each.target, each.owner) for each in view.foreign_faults]
         return Listing(user.name, self._now(), self._now(), faults, not view.foreign_faults_doubt)
+
+
+def _build_experiment(kind: str, target: str, *, wait_s: float) -> dict:
+    def build_action(name: str, pause_s: float, **arguments: object) -> dict:
+        module = "console.experiments.chaostoolkit.actions"
+        provider = {"type": "python", "module": module, "func": name, "arguments": arguments}
+        return {"type": "action", "name": name, "provider": provider, "pauses": {"after": pause_s}}
+
+    extension = {
+        "name": "chaos-console",
+        "version": 1,
+        "experiment_type": "Infrastructure",
+        "environment": "test",
+        "hypothesis": "When one server fails, the system should keep serving.",
+        "success_criteria": ["recovery < 120s"],
+        "target_component": target,
+        "duration": 5,
+        "baseline_s": 6,
+        "recovery_s": 5,
+        "blast_radius": {"max_targets": 1},
+        "rollback_plan": ["revert the injection and verify it"],
+        "canary": False,
+    }
+    method = [build_action("inject", 0, kind=kind, target=target, duration=5), build_action("revert_all", wait_s)]
+    return {"title": "One server fails", "description": "A test.", "method": method, "extensions": [extension]}
