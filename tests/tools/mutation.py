@@ -15,7 +15,6 @@ import argparse
 import ast
 import json
 import random
-import resource
 import shutil
 import signal
 import subprocess
@@ -30,6 +29,8 @@ from cosmic_ray import plugins
 from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
 from coverage import CoverageData
+
+from tests.support.child_setup import build_set_up_command
 
 ROOT = Path(__file__).parents[2]
 MAX_SELECTION_S = 8.0  # the total duration of the tests for one mutant
@@ -118,14 +119,14 @@ def draw_sample(modules: list[Path], seed: int, count: int, excluded_sites: set[
 
 def run_pytest(copy: Path, arguments: list[str], cpu_s: int) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "pytest", "-x", "--tb=line", "--timeout=0"]
+    limit_cpu = f"resource.setrlimit(resource.RLIMIT_CPU, ({cpu_s}, {cpu_s + 1}))"
     return subprocess.run(
-        [*command, *arguments],
+        build_set_up_command(limit_cpu, *command, *arguments),
         cwd=copy,
         capture_output=True,
         text=True,
         check=False,
         timeout=TIMEOUT_S,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s + 1)),
     )
 
 

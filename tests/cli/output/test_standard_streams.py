@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import resource
 import signal
 import subprocess
 import sys
@@ -20,6 +19,7 @@ from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
+from tests.support.child_setup import build_set_up_command
 
 ROOT = Path(__file__).resolve().parents[3]
 COMMANDS = [["--version"], ["--help"], ["injections"], ["injections", "--json"], ["catalogue", "list"], ["export"]]
@@ -41,11 +41,12 @@ def open_closed_pipe() -> Iterator[int]:
     os.close(writer)
 
 
-def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
+def run_console(*words: str, stdout: Any, setup: str = "", **more: Any) -> tuple[int, str]:
     """Run the console and return its exit code and standard error."""
     env = {**os.environ, "PYTHONPATH": str(ROOT), "DOCKER_HOST": "unix:///nowhere.sock"}
+    command = build_set_up_command(setup, sys.executable, "-m", "console", *words)
     result = subprocess.run(
-        [sys.executable, "-m", "console", *words], stdout=stdout, stderr=subprocess.PIPE, text=True, env=env,
+        command, stdout=stdout, stderr=subprocess.PIPE, text=True, env=env,
         timeout=60, check=False, stdin=subprocess.DEVNULL, **more,
     )  # fmt: skip
     return result.returncode, result.stderr
@@ -78,10 +79,8 @@ async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
 
 @pytest.mark.thorough
 def test_open_file_limit_is_a_one_line_error() -> None:
-    def limit_open_files() -> None:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
-
-    code, stderr = run_console("status", "--sim", stdout=subprocess.DEVNULL, preexec_fn=limit_open_files)
+    limit = "resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))"
+    code, stderr = run_console("status", "--sim", stdout=subprocess.DEVNULL, setup=limit)
     assert code == ExitCode.NOT_RUN, stderr
     assert stderr.count("\n") == 1, stderr
     assert "Too many open files; the open file limit is 20" in stderr
@@ -129,12 +128,12 @@ def test_ascii_stream_still_redacts_secrets() -> None:
 def test_interrupt_that_also_ends_the_reader_keeps_the_result(tmp_path: Path, line: str, moment: bytes) -> None:
     """In `chaos-console ... 2>&1 | tee log`, Ctrl+C also ends `tee`."""
     report = tmp_path / "junit.xml"
+    command = [sys.executable, "-m", "console", *line.split(), "--sim", "--speed=5", f"--junit={report}"]
     with subprocess.Popen(
-        [sys.executable, "-m", "console", *line.split(), "--sim", "--speed=5", f"--junit={report}"],
+        build_set_up_command("signal.signal(signal.SIGINT, signal.SIG_DFL)", *command),  # A background job ignores it.
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": ""},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # A background job ignores it.
     ) as process:
         assert process.stdout is not None
         assert any(moment in output for output in process.stdout)

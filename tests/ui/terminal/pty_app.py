@@ -20,6 +20,7 @@ from typing import Self
 
 from console.ui.app_runner import SCREEN_ERRORS_MESSAGE
 from console.ui.terminal.arrival import LINE_PAUSE_S, PASTE_PAUSE_S
+from tests.support.child_setup import build_set_up_command
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -35,19 +36,18 @@ class Terminal:
         self.before = termios.tcgetattr(slave)
         self.output = b""
 
-        def own_terminal() -> None:
-            os.setsid()
-            fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-            signal.signal(signal.SIGHUP, signal.SIG_IGN if ignore_hup else signal.SIG_DFL)
-            signal.signal(signal.SIGINT, signal.SIG_DFL)  # background test runs inherit an ignored SIGINT
-
+        own_terminal = (
+            "fcntl.ioctl(0, termios.TIOCSCTTY, 0)\n"
+            f"signal.signal(signal.SIGHUP, signal.{'SIG_IGN' if ignore_hup else 'SIG_DFL'})\n"
+            "signal.signal(signal.SIGINT, signal.SIG_DFL)"  # background test runs inherit an ignored SIGINT
+        )
         self.process = subprocess.Popen(
-            [sys.executable, *self.program, *args],
+            build_set_up_command(own_terminal, sys.executable, *self.program, *args),
             stdin=slave,
             stdout=slave,
             stderr=slave,
             cwd=ROOT,
-            preexec_fn=own_terminal,
+            start_new_session=True,
             env={**os.environ, "TERM": "xterm-256color", **environ},
         )
         self._slave: int | None = slave

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import resource
 import stat
@@ -18,7 +17,7 @@ from console.faults.kind import ExitedAtStartError
 from console.model.platform import PlatformError
 from console.platforms.processes.confinement import FOLDER_VARIABLE, confine_script
 from console.platforms.processes.faults import control_groups
-from console.platforms.processes.users import run_as
+from console.platforms.processes.users import ChildSettings, run_as
 from console.tikv.command_line import read_flags
 from console.util.structs import replace
 
@@ -26,7 +25,6 @@ from . import discovery
 from .discovery import LocalServer
 from .process_settings import ProcessSettings, read_proc_status
 
-_PR_SET_NO_NEW_PRIVS = 38
 _FILE_OPTIONS = ("config", "C", "config-file", "cacert", "cert", "key")
 _NAMESPACES = ("mnt", "user")
 # The common start of both scripts. `_run_as_server` passes these arguments, followed by those of the script:
@@ -119,36 +117,33 @@ def _run_as_server(
         argv0,
         *extra_arguments,
     ]
-    prepare = None
-    if server.settings is not None:
-        libc = ctypes.CDLL(None, use_errno=True)
-        prepare = partial(_apply_settings, server.settings, libc, joins_cgroups=joins_cgroups)
+    child_settings = None
+    if (settings := server.settings) is not None:
+        apply = partial(_apply_settings, settings, joins_cgroups=joins_cgroups)
+        child_settings = ChildSettings(apply, settings.umask, settings.has_no_new_privileges)
     environment = {"PATH": os.defpath, **server.environment}
-    return run_as(server.owner, script, arguments, environment=environment, prepare=prepare)
+    return run_as(server.owner, script, arguments, environment=environment, settings=child_settings)
 
 
-def _apply_settings(settings: ProcessSettings, libc: ctypes.CDLL, *, joins_cgroups: bool) -> None:
-    """Apply a server's settings to the current child process. Raises OSError naming a setting that fails."""
+def _apply_settings(settings: ProcessSettings, pid: int, *, joins_cgroups: bool) -> None:
+    """Apply a server's settings to a child process. Raises OSError naming a setting that fails."""
     groups = settings.control_groups if joins_cgroups else ()
     for group in groups:
         with contextlib.suppress(OSError):  # `check_start` already verified that no limit would be lost
-            Path(group, "cgroup.procs").write_text(str(os.getpid()))
-    os.umask(settings.umask)
+            Path(group, "cgroup.procs").write_text(str(pid))
     with _report_failure_as(f"its niceness of {settings.niceness}"):
-        os.setpriority(os.PRIO_PROCESS, 0, settings.niceness)
+        os.setpriority(os.PRIO_PROCESS, pid, settings.niceness)
     with _report_failure_as("its CPU affinity"):
-        os.sched_setaffinity(0, settings.cores)
+        os.sched_setaffinity(pid, settings.cores)
     with _report_failure_as("its oom_score_adj"):
-        Path("/proc/self/oom_score_adj").write_text(str(settings.oom_score_adj))
+        Path(f"/proc/{pid}/oom_score_adj").write_text(str(settings.oom_score_adj))
     with _report_failure_as("its I/O priority"):
         disk_class, disk_level = settings.disk_priority
         if disk_class:
-            psutil.Process().ionice(disk_class, disk_level)
-    if settings.has_no_new_privileges and libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
-        raise OSError("the console cannot set NoNewPrivs")
+            psutil.Process(pid).ionice(disk_class, disk_level)
     for number, limit in enumerate(settings.limits):
         with _report_failure_as(f"its limit on {limit.name}"):
-            resource.setrlimit(number, (limit.soft, limit.hard))
+            resource.prlimit(pid, number, (limit.soft, limit.hard))
 
 
 @contextlib.contextmanager

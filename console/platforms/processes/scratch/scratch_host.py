@@ -33,7 +33,7 @@ from console.platforms.processes.local.discovery import KEPT_VARIABLES
 from console.platforms.processes.local.roster import remove_roster
 from console.platforms.processes.log_files import read_local_tail
 from console.platforms.processes.shell import DEADLINE_S
-from console.platforms.processes.users import User, find_account, get_own_user, run_as
+from console.platforms.processes.users import ChildSettings, User, find_account, get_own_user, run_as
 from console.util.quantity import format_size
 from console.util.safe_output import clean_line
 
@@ -247,7 +247,7 @@ def _start_server(record: ScratchRecord, server: str) -> None:
         confinement.confine_script(startup_monitor.START_SCRIPT, writable_folder),
         arguments,
         environment=_read_kept_variables(),
-        prepare=partial(_limit_memory, limit_bytes),
+        settings=ChildSettings(partial(_limit_memory, limit_bytes)),
     )
 
 
@@ -255,10 +255,10 @@ def _read_kept_variables() -> dict[str, str]:
     return {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
 
 
-def _limit_memory(limit_bytes: int) -> None:
+def _limit_memory(limit_bytes: int, pid: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY:
-        resource.setrlimit(resource.RLIMIT_DATA, (limit_bytes, hard))
+        resource.prlimit(pid, resource.RLIMIT_DATA, (limit_bytes, hard))
 
 
 def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
