@@ -297,6 +297,16 @@ class Lab(SharedRequests, ABC):
         """Whether its servers compete with the console for this host's CPUs."""
         return False
 
+    async def arm_pd_timer(self, injection_id: str, instance: str, *, after_s: int, cluster_id: str, path: str) -> None:
+        """Have an instance's host send `DELETE path` to PD later, if it has timers. Raises PlatformError."""
+
+    async def cancel_pd_timer(self, injection_id: str, instance: str) -> None:
+        """Raises PlatformError."""
+
+    async def is_same_on_other_hosts(self) -> bool:
+        """Return whether its address, which another host may have stored, leads to that lab. Raises PlatformError."""
+        return not self.shares_console_host
+
     @property
     def hosts(self) -> tuple[str, ...]:
         """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""

@@ -25,6 +25,7 @@ from console.sim.physics.engine.containers import Network
 from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.world import World
 from console.sim.server import SimServer
+from console.tikv.pd_responses import build_temporary_limits_query, reduce_temporary_limits
 
 from .docker import docker_cli_emulation
 
@@ -192,14 +193,16 @@ class LabEnv:
         (end,) = (await self.inspect(service))["NetworkSettings"]["Networks"].values()
         return str(end["IPAddress"])
 
-    async def request_pd(self, path: str, *members: str, there: Mapping[str, Any] | None = None) -> Any:
-        """Send a GET to each PD member in turn. Return the first response as JSON or text, or None if all fail."""
+    async def request_pd(
+        self, path: str, *members: str, there: Mapping[str, Any] | None = None, body: object = None
+    ) -> Any:
+        """Send a GET, or POST a body, to each PD member in turn. Return the first response, or None if all fail."""
         for member in members or self.members:
             raw = (there or {}).get(member) or await self.inspect(member)
             bound = raw["NetworkSettings"]["Ports"].get("2379/tcp")
             if bound:
                 url = f"http://127.0.0.1:{bound[0]['HostPort']}{path}"
-                found = await asyncio.to_thread(_fetch, url)
+                found = await asyncio.to_thread(_fetch, url, body)
                 if found is not None:
                     return found
         return None
@@ -229,13 +232,20 @@ class LabEnv:
         async def read_path(path: str) -> Any:
             return await self.request_pd(api + path, there=there)
 
+        rates = await read_path("/stores/limit")
+        query = build_temporary_limits_query()
+        temporary = await self.request_pd("/v3/kv/range", leader["name"], there=there, body=query)
+        for name, rate in reduce_temporary_limits(temporary).items():
+            kind, _, store = name.rpartition("-")
+            if store in rates:
+                rates[store][kind] = rate
         return {
             "leader": leader["name"],
             "schedulers": sorted(await read_path("/schedulers") or []),
             "evicted": await read_path("/scheduler-config/evict-leader-scheduler/list"),
             "schedule": await read_path("/config/schedule"),
             "in force": sorted(line for line in metrics.splitlines() if line.startswith("pd_config_status")),
-            "rates": await read_path("/stores/limit"),
+            "rates": rates,
             "rules": await read_path("/config/rules"),
             "labels": sorted(str(s["store"].get("labels")) for s in (await read_path("/stores"))["stores"]),
         }
@@ -445,10 +455,10 @@ def _probe_url(url: str | urllib.request.Request, seconds: float) -> int | str:
         return "silent" if isinstance(reason, TimeoutError) else "refused"
 
 
-def _fetch(url: str) -> Any:
+def _fetch(url: str, body: object = None) -> Any:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(url, timeout=5) as answer:
+        with opener.open(url, None if body is None else json.dumps(body).encode(), timeout=5) as answer:
             text = answer.read().decode()
     except OSError:
         return None

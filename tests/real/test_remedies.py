@@ -134,7 +134,7 @@ def test_slow_store_recovery_is_shortened(shell: Shell) -> None:
 
 def test_store_limit_is_restored(shell: Shell) -> None:
     shell.send("POST", f"/store/{shell.store_id}/limit", {"rate": 1})
-    before, _ = shell.apply("store-limit")
+    before, *_ = shell.apply("store-limit")
     assert before[str(shell.store_id)] == {"add-peer": 1, "remove-peer": 1}
     assert shell.cluster.request_pd("/stores/limit")[str(shell.store_id)] == {"add-peer": 15, "remove-peer": 15}
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from console.faults.apply import MAX_PENDING_CALL_S
 from console.faults.cross_platform.log_limit import LOG_LIMIT
 from console.faults.lab import Lab
-from console.faults.pd.control import SCHEDULE_LIMITS, list_temporary_settings
+from console.faults.pd.control import SCHEDULE_LIMITS, has_store_limit, read_temporary_settings
 from console.faults.pd.down_time import DOWN_TIME
 from console.faults.platform import get_platform
 from console.model.platform import PlatformError
@@ -66,7 +66,9 @@ async def has_timer_ended(lab: Lab, marker: Marker) -> bool:
     try:
         async with asyncio.timeout(TRACES_TIMEOUT_S * lab.timeout_factor):
             if marker.kind == FaultType.SCHEDULING_STOPPED:
-                return set(SCHEDULE_LIMITS).isdisjoint(await list_temporary_settings(lab))
+                return set(SCHEDULE_LIMITS).isdisjoint(await read_temporary_settings(lab))
+            if marker.kind == FaultType.STORE_LIMIT:
+                return not await has_store_limit(lab, (marker.params or {}).get("rate"))
             target = find_target(marker, await lab.list_instances())
             return target is not None and not await platform.has_traces(lab, marker.id, marker.kind, target)
     except PlatformError, TimeoutError:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any, ClassVar, TypedDict
+from typing import Any, ClassVar, NotRequired, TypedDict
 
 from console.faults.kind import (
     Check,
@@ -29,7 +29,7 @@ from console.util.input.shapes import read_mapping
 
 from . import admin as pd_admin
 
-EXTRA_LIFETIME_S = 10  # PD drops a temporary value this long after the injection expires
+EXTRA_LIFETIME_S = 10  # A timer ends the fault this long after the injection expires.
 RATE_TOLERANCE = 1e-6  # rates are floats that have passed through JSON
 EVICT_SCHEDULER = "evict-leader-scheduler"
 # Setting these to 0 stops leader balancing, region balancing and replica repair (docs/facts/tikv.md 1.3: ttlSecond).
@@ -49,7 +49,18 @@ class TransferUndo(InstanceUndo, _Members):
     """The revert plan of a PD leader transfer."""
 
 
-class StoreUndo(InstanceUndo):
+class TimedUndo(InstanceUndo):
+    """The revert plan of a fault that can have a timer. Versions up to 0.12.0 set none."""
+
+    id: NotRequired[str]  # the injection ID, which also names the timer
+    seconds: NotRequired[int]  # until the timer ends the fault
+
+
+class _TimerPlan(TimedUndo, closed=True):
+    """The dict is closed so that mypy can check `**` unpacking."""
+
+
+class StoreUndo(TimedUndo):
     """The revert plan of a per-store fault that is stored in PD."""
 
     store: int  # the store ID
@@ -78,6 +89,21 @@ class _ControlPlaneFault[UndoT: Undo](FaultKind[Lab, UndoT]):
         if reachable:
             return Availability(ok=True)
         return Availability(ok=False, reason="no PD member publishes port 2379 on a reachable address")
+
+
+def _plan_timer(target: InstanceFacts, spec: InjectionSpec) -> _TimerPlan:
+    return {**build_undo(target), "id": spec.id, "seconds": int(spec.duration_s) + EXTRA_LIFETIME_S}
+
+
+async def _arm_timer(lab: Lab, undo: TimedUndo, scheduler: str) -> None:
+    """PD has no TTL for schedulers, so a host must remove one if the console and its watchdog are gone."""
+    path, cluster_id = f"/schedulers/{scheduler}", undo.get("cluster_id", "")
+    await lab.arm_pd_timer(undo["id"], undo["container"], after_s=undo["seconds"], cluster_id=cluster_id, path=path)
+
+
+async def _cancel_timer(lab: Lab, undo: TimedUndo) -> None:
+    if "id" in undo:
+        await lab.cancel_pd_timer(undo["id"], undo["container"])
 
 
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
@@ -134,9 +160,10 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         store_id = await lab.pd_queries.find_store_id(target.service)
         if store_id in await list_evicted_stores(lab):
             raise PlatformError(f"{target.service} already has a leader eviction that this console did not create")
-        return {**build_undo(target), "store": store_id}
+        return {**_plan_timer(target, spec), "store": store_id}
 
     async def apply(self, lab: Lab, undo: StoreUndo) -> None:
+        await _arm_timer(lab, undo, f"{EVICT_SCHEDULER}-{undo['store']}")
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": EVICT_SCHEDULER, "store_id": undo["store"]})
 
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
@@ -150,6 +177,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
     async def revert(self, lab: Lab, undo: StoreUndo) -> None:
         if undo["store"] in await list_evicted_stores(lab):
             await remove_scheduler(lab, f"{EVICT_SCHEDULER}-{undo['store']}")
+        await _cancel_timer(lab, undo)
 
     async def verify(self, lab: Lab, undo: StoreUndo) -> list[Check]:
         is_removed = undo["store"] not in await list_evicted_stores(lab)
@@ -160,39 +188,41 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         return f"DELETE /schedulers/{EVICT_SCHEDULER}-{undo['store']}"
 
 
-class Shuffle(_ControlPlaneFault[InstanceUndo]):
+class Shuffle(_ControlPlaneFault[TimedUndo]):
     """Adds one of PD's test schedulers, which move or merge regions at random."""
 
     def __init__(self, fault_type: FaultType) -> None:
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[fault_type]
         super().__init__(FAULTS[fault_type].with_mechanism(f"POST /schedulers {self._scheduler}"))
 
-    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> InstanceUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> TimedUndo:
         if await _is_running(lab, self._scheduler):
             raise PlatformError(f"PD is already running {self._scheduler}")
-        return build_undo(target)
+        return _plan_timer(target, spec)
 
-    async def apply(self, lab: Lab, undo: InstanceUndo) -> None:
+    async def apply(self, lab: Lab, undo: TimedUndo) -> None:
+        await _arm_timer(lab, undo, self._scheduler)
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": self._scheduler})
 
-    async def check_effect(self, lab: Lab, undo: InstanceUndo) -> str:
+    async def check_effect(self, lab: Lab, undo: TimedUndo) -> str:
         if not await _is_running(lab, self._scheduler):
             raise NoEffectError(f"PD does not list {self._scheduler}")
         return f"PD runs {self._scheduler}"
 
-    async def find_end(self, lab: Lab, undo: InstanceUndo) -> str:
+    async def find_end(self, lab: Lab, undo: TimedUndo) -> str:
         return await find_lost_effect(self, lab, undo)
 
-    async def revert(self, lab: Lab, undo: InstanceUndo) -> None:
+    async def revert(self, lab: Lab, undo: TimedUndo) -> None:
         if await _is_running(lab, self._scheduler):
             await remove_scheduler(lab, self._scheduler)
+        await _cancel_timer(lab, undo)
 
-    async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: TimedUndo) -> list[Check]:
         is_removed = not await _is_running(lab, self._scheduler)
         state = "no longer runs" if is_removed else "still runs"
         return [Check(is_removed, f"PD {state} {self._scheduler}", final=is_removed)]
 
-    def describe_revert(self, undo: InstanceUndo) -> str:
+    def describe_revert(self, undo: TimedUndo) -> str:
         merge_note = "; merged regions stay merged" if self.spec.kind == FaultType.RANDOM_MERGE else ""
         return f"DELETE /schedulers/{self._scheduler}{merge_note}"
 
@@ -251,14 +281,14 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
     return {int(store_id) for store_id in ranges}
 
 
-async def list_temporary_settings(lab: Lab) -> list[str]:
-    """Return the names of the settings that have a value with a TTL. Raises PlatformError."""
+async def read_temporary_settings(lab: Lab) -> dict[str, float]:
+    """Return the values that have a TTL, by setting name. Raises PlatformError."""
     response = await lab.pd.request_any("POST", "/v3/kv/range", build_temporary_limits_query(), api="")
     if not response.ok or "header" not in read_mapping(response.body):
         raise PlatformError(
             f"failed to read PD's temporary settings: {response.failure}", retryable=not response.status
         )
-    return list(reduce_temporary_limits(response.body))
+    return reduce_temporary_limits(response.body)
 
 
 async def _require_no_temporary_values(lab: Lab, names: Collection[str]) -> None:
@@ -266,7 +296,7 @@ async def _require_no_temporary_values(lab: Lab, names: Collection[str]) -> None
 
     PD keeps one temporary value per setting and does not report its remaining time, so it could not be restored.
     """
-    for name in await list_temporary_settings(lab):
+    for name in await read_temporary_settings(lab):
         if name in names:
             raise PlatformError(f"PD has a temporary {name}, which could not be restored; retry after it expires")
 
@@ -310,9 +340,10 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
 
 
 class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
-    """Limits the rate of replica moves to and from a store to almost zero."""
+    """Limits the rate of replica moves to and from a store to almost zero. The limit has a TTL, so PD removes it."""
 
-    spec = FAULTS[FaultType.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
+    ends_by_itself: ClassVar[bool] = True
+    spec = FAULTS[FaultType.STORE_LIMIT].with_mechanism("POST /store/{id}/limit?ttlSecond=...")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreLimitUndo:
         store_id = await lab.pd_queries.find_store_id(target.service)
@@ -324,15 +355,18 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
         rate = spec.params["rate"]
         require_lower_limit(target, rate, max(before.values()), " peers/min")
         lowered = {kind: original for kind, original in before.items() if original > rate}
-        return {**build_undo(target), "store": store_id, "before": lowered, "rate": rate}
+        return {**_plan_timer(target, spec), "store": store_id, "before": lowered, "rate": rate}
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:
-            await pd_admin.request_pd(
-                lab, "POST", f"/store/{undo['store']}/limit", {"type": kind, "rate": undo["rate"]}
-            )
+            path = f"/store/{undo['store']}/limit?ttlSecond={undo['seconds']}"
+            await pd_admin.request_pd(lab, "POST", path, {"type": kind, "rate": undo["rate"]})
 
     async def _read_limits(self, lab: Lab, undo: StoreLimitUndo) -> dict[str, float]:
+        """Return the values that the fault sets: the temporary ones, or in an older plan, the permanent ones."""
+        if "seconds" in undo:
+            values = await read_temporary_settings(lab)
+            return {kind: values[name] for kind in undo["before"] if (name := f"{kind}-{undo['store']}") in values}
         limits = await pd_admin.request_pd(lab, "GET", "/stores/limit")
         limit = limits.get(str(undo["store"])) if isinstance(limits, dict) else None
         return limit if isinstance(limit, dict) else {}
@@ -349,18 +383,33 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     async def revert(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):
             body = {"type": kind, "rate": undo["before"][kind]}
-            await pd_admin.request_pd(lab, "POST", f"/store/{undo['store']}/limit", body)
+            await pd_admin.request_pd(lab, "POST", self._get_revert_path(undo), body)
+
+    def _get_revert_path(self, undo: StoreLimitUndo) -> str:
+        """PD cannot delete a temporary limit, so the original rate replaces it, with the shortest TTL."""
+        return f"/store/{undo['store']}/limit{'?ttlSecond=1' if 'seconds' in undo else ''}"
 
     def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
+        if "seconds" in undo:  # A temporary limit with another rate is not this fault.
+            return [kind for kind in limits if not _is_rate_different(limits, kind, undo["rate"])]
         return [kind for kind, rate in undo["before"].items() if _is_rate_different(limits, kind, rate)]
 
     async def verify(self, lab: Lab, undo: StoreLimitUndo) -> list[Check]:
-        is_restored = not self._list_changed_limits(await self._read_limits(lab, undo), undo)
+        limits = await self._read_limits(lab, undo)
+        is_expiring = "seconds" in undo and not limits.items().isdisjoint(undo["before"].items())
+        is_restored = not is_expiring and not self._list_changed_limits(limits, undo)
         state = "limits restored" if is_restored else "limits not restored"
         return [Check(is_restored, f"store {undo['store']}: {state}", final=is_restored)]
 
     def describe_revert(self, undo: StoreLimitUndo) -> str:
-        return f"POST /store/{undo['store']}/limit with {undo['before']}"
+        return f"POST {self._get_revert_path(undo)} with {undo['before']}"
+
+
+async def has_store_limit(lab: Lab, rate: float | None) -> bool:
+    """Return whether a store may be limited to this rate, with or without a TTL. Raises PlatformError."""
+    by_store = read_mapping(await pd_admin.request_pd(lab, "GET", "/stores/limit"))
+    all_limits = [await read_temporary_settings(lab), *map(read_mapping, by_store.values())]
+    return rate is None or any(rate in limits.values() for limits in all_limits)
 
 
 def _is_rate_different(limits: dict[str, float], kind: str, expected_rate: float) -> bool:

@@ -231,6 +231,22 @@ def _set_rate(store: str, kind: str, rate: float) -> Answer:
     return 200, "Set store limit successfully."
 
 
+def _set_temporary_rate(path: str, kind: str, rate: float) -> Answer:
+    store, seconds = re.findall(r"\d+", path)
+    THIS_MEMBER.reported.limited[f"{kind}-{store}"] = (rate, time.time() + int(seconds))
+    return 200, "Set store limit successfully."
+
+
+def _map_temporary_rates() -> dict[bytes, dict[str, str]]:
+    """Return the store limits that have a TTL, as etcd rows by key."""
+    rows = {}
+    for name, (rate, until) in THIS_MEMBER.reported.limited.copy().items():
+        if name not in SCHEDULE_LIMITS and until > time.time():
+            key, value = f"/config/ttl/{name}".encode(), str(rate).encode()
+            rows[key] = {"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()}
+    return rows
+
+
 def _split(keys: list[str]) -> Answer:
     THIS_MEMBER.reported.starts = ["", *keys]
     return 200, {"processed-percentage": 100}
@@ -287,6 +303,11 @@ ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
     ("DELETE", r"/store/(\d+)", lambda store, _: _remove_store(int(store))),
     ("DELETE", r"/stores/remove-tombstone()", lambda _store, _: _remove_tombstones()),
     ("POST", r"/store/(\d+)/limit", lambda store, body: _set_rate(store, body["type"], body["rate"])),
+    (
+        "POST",
+        r"/store/(\d+/limit\?ttlSecond=\d+)",
+        lambda path, body: _set_temporary_rate(path, body["type"], body["rate"]),
+    ),
 ]
 
 
@@ -340,7 +361,7 @@ def _answer_etcd(path: str, body: Any, hops: str | None) -> Answer:
     """Read this member's keys, or apply a write to every member that responds."""
     start = base64.b64decode(body["key"])
     end = base64.b64decode(body.get("range_end", "")) or start + b"\0"
-    rows = {key: row for key, row in THIS_MEMBER.keys.copy().items() if start <= key < end}
+    rows = {key: row for key, row in (THIS_MEMBER.keys | _map_temporary_rates()).items() if start <= key < end}
     if path.endswith("/range"):
         return 200, {"header": {}, "kvs": list(rows.values())} if rows else {"header": {}}
     for key in rows:

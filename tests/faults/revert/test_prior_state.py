@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.faults.pd import control
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.sim.physics.kernel.kernel import ClusterSpec
 from tests.faults.cases import check_refusal
@@ -114,3 +115,18 @@ def test_stricter_cluster_settings_stay_in_force(kind: str, params: dict[str, fl
             assert (world.pd.config.down_after_s, other_store.config) == (120, own_settings)
 
     run_in_virtual_time(scenario())
+
+
+@pytest.mark.thorough
+async def test_pd_ends_a_store_limit_without_any_console(
+    lab_env: SimEnv, injector: Injector, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(control, "EXTRA_LIFETIME_S", 0)
+    before = (await lab_env.read_pd_state())["rates"]
+    await injector.inject_or_fail("store-limit", TARGET, duration_s=3)
+    assert (await lab_env.read_pd_state())["rates"] != before
+
+    async def is_restored() -> bool:
+        return (await lab_env.read_pd_state())["rates"] == before
+
+    await lab_env.wait_until(is_restored, "the end of the TTL")

@@ -102,6 +102,10 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
+    def do_DELETE(self):
+        write_log(f"DELETE {self.path}")
+        self.do_GET()
+
     def log_message(self, *_):
         pass
 

@@ -16,12 +16,14 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import psutil
 import pytest
 import yaml
 
 from console.faults.kind import InjectionSpec
+from console.faults.pd import control
 from console.faults.platform import LabSelector, load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
@@ -35,6 +37,7 @@ from console.platforms.processes.tiup import units
 from console.platforms.processes.tiup.inventory import Inventory
 from console.platforms.processes.tiup.topology import find_cluster_folder, read_topology
 from console.settings import Settings
+from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.tls import TlsError
 from tests.support.ports import reserve_port
 
@@ -209,6 +212,29 @@ async def test_remote_timer_reverts_fault(hosts: MockServers, monkeypatch: pytes
 
     # Without a console, only the timer on the host can restore tikv2.
     wait_until(lambda: (process := hosts.find("tikv2")) and process.status() != psutil.STATUS_STOPPED)
+
+
+@pytest.mark.thorough
+async def test_remote_timer_removes_a_scheduler_unless_it_was_reverted(
+    hosts: MockServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(control, "EXTRA_LIFETIME_S", 0)
+    monkeypatch.setattr(control.pd_admin, "request_pd", AsyncMock(return_value=[]))  # The mock PD has no schedulers.
+    lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
+    instances = await lab.list_instances()
+    cluster_id = await request_cluster_id(lab.pd)
+    for name, seconds in (("shuffle-leader", 3), ("shuffle-region", 4)):
+        kind = load_platform("processes").kinds[name]
+        spec = InjectionSpec(f"{hosts.id[:7]}{seconds}", {}, duration_s=seconds, others=instances)
+        undo = {**await kind.plan(lab, instances[0], spec), "cluster_id": cluster_id}
+        await kind.apply(lab, undo)
+        if name == "shuffle-leader":
+            await kind.revert(lab, undo)
+    log = Path(lab.get_instance(instances[0].id).log)
+    await lab.disconnect()
+
+    wait_until(lambda: "DELETE /pd/api/v1/schedulers/shuffle-region-scheduler" in log.read_text())
+    assert "shuffle-leader" not in log.read_text()
 
 
 @pytest.mark.thorough

@@ -62,7 +62,8 @@ class PdConfigDetector(Detector):
                 ledger.clear(Symptom.EVICTED, name, cluster.t)
             if store.pd is None:
                 continue
-            rates = _read_part(limits, str(store.pd.id))
+            permanent = _read_part(limits, str(store.pd.id))
+            rates = {kind: schedule.get(f"{kind}-{store.pd.id}", rate) for kind, rate in permanent.items()}
             if rates:
                 self._evaluate_store_limit(name, store.pd.id, rates, cluster.t, ledger)
         self._evaluate_placement(cluster, ledger)

@@ -30,6 +30,7 @@ from console.util.structs import replace
 
 from . import units
 from .inventory import Inventory
+from .pd_timer import format_pd_delete
 from .ssh import SshShell
 
 POLL_S = 1.0
@@ -256,6 +257,21 @@ class TiupLab(lab.ProcessLab):
                 if not is_up:
                     return
         await self.get_shell(undo["host"]).cancel_timer(undo["id"], as_root=self.needs_root)
+
+    async def arm_pd_timer(self, injection_id: str, instance: str, *, after_s: int, cluster_id: str, path: str) -> None:
+        server = self.inventory.get_server(instance)
+        shell = self.get_shell(server.instance.host)
+        if not (await shell.run("command -v curl || :")).strip():
+            self.report_wait(f"{shell.title} lacks curl, so only the watchdog can end this fault; install it")
+            return
+        members = [each.client_address for each in self.inventory.list_present() if each.role is Role.PD]
+        certificate = server.certificate if self.inventory.deployment.has_tls else ""
+        script = format_pd_delete(members, certificate, cluster_id=cluster_id, path=path)
+        await shell.arm_timer(injection_id, after_s, script, as_root=self.needs_root)
+
+    async def cancel_pd_timer(self, injection_id: str, instance: str) -> None:
+        if server := self.inventory.deployment.servers.get(instance):  # It may have been scaled in.
+            await self.get_shell(server.instance.host).cancel_timer(injection_id, as_root=self.needs_root)
 
     async def kill(self, container: str) -> None:
         await self._run(container, UNIT_SCRIPTS.kill)

@@ -91,6 +91,7 @@ class DeployedServer(Struct, frozen=True):
     unit: str  # such as `tikv-20160.service`
     ssh_port: int
     status_choices: tuple[str, ...]  # candidate addresses for its HTTP port, most likely first
+    certificate: str  # the path of its TLS files on its host, without `.crt` or `.pem`
     is_offline: bool  # scaled in, but listed until `tiup cluster prune`
 
 
@@ -174,7 +175,7 @@ def _parse_server(
     manage_host = _validate_name(row.get("manage_host") or host, f"{field_path}.manage_host", _HOST_PATTERN)
     ports = _parse_ports(component, row, field_path)
     deployed_name = f"{component}-{ports.main}"
-    log_folder, data_folder = _parse_folders(deployed_name, row, global_options)
+    deploy_folder, log_folder, data_folder = _parse_folders(deployed_name, row, global_options)
     advertised = _parse_advertised(row, ports, field_path)
 
     own_addresses = [join_address(host, port) for port in (ports.main, *ports.others)]
@@ -204,6 +205,7 @@ def _parse_server(
         unit=f"{deployed_name}.service",
         ssh_port=_read_port(row.get("ssh_port") or global_options.get("ssh_port") or 22, f"{field_path}.ssh_port"),
         status_choices=_list_status_choices(_list_hosts_to_try(host, manage_host, listen_host), ports, advertised),
+        certificate=f"{deploy_folder}/tls/{component}",
         is_offline=row.get("offline") is True,
     )
 
@@ -220,8 +222,10 @@ def _parse_ports(component: str, row: Mapping[str, Any], field_path: str) -> _Po
     )
 
 
-def _parse_folders(deployed_name: str, row: Mapping[str, Any], global_options: Mapping[str, Any]) -> tuple[str, str]:
-    """Return a server's log and data directories.
+def _parse_folders(
+    deployed_name: str, row: Mapping[str, Any], global_options: Mapping[str, Any]
+) -> tuple[str, str, str]:
+    """Return a server's deployment, log and data directories.
 
     Relative paths are resolved from the user's home directory, which is also where scripts start.
     """
@@ -229,7 +233,7 @@ def _parse_folders(deployed_name: str, row: Mapping[str, Any], global_options: M
     deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
     log_folder = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
     data_folder = posixpath.join(deploy_folder, str(row.get("data_dir") or "data"))
-    return log_folder, data_folder
+    return deploy_folder, log_folder, data_folder
 
 
 def _parse_advertised(row: Mapping[str, Any], ports: _Ports, field_path: str) -> _Advertised:

@@ -231,6 +231,9 @@ class PdConfig:
             else:
                 self._temporary_values[key] = (value, now + seconds)
 
+    def set_store_limit_temporarily(self, kind: str, store_id: int, rate: float, until: float) -> None:
+        self._temporary_values[f"{kind}-{store_id}"] = (rate, until)
+
     def list_temporary_values(self, now: float) -> dict[str, Any]:
         """Return the unexpired temporary overrides, which PD stores in etcd."""
         return {key: value for key, (value, expires_at) in self._temporary_values.items() if expires_at > now}

@@ -121,7 +121,8 @@ class ReplicaRepair:
         for meta in self.stores.metas.values():
             recent_adds = [t for t in self._peer_add_times.get(meta.id, []) if now - t < STORE_LIMIT_WINDOW_S]
             self._peer_add_times[meta.id] = recent_adds
-            if meta.id not in region.peers and self.stores.is_available(meta) and len(recent_adds) < meta.add_limit:
+            limit = self.config.list_temporary_values(now).get(f"add-peer-{meta.id}", meta.add_limit)
+            if meta.id not in region.peers and self.stores.is_available(meta) and len(recent_adds) < limit:
                 candidates.append(meta)
         return min(candidates, key=lambda meta: (self.stores.region_counts[meta.id], meta.id), default=None)
 

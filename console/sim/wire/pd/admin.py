@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from itertools import product
 from typing import Any, TypeGuard
 
 from console.sim.physics.pd.config import ConfigError
@@ -12,6 +13,7 @@ from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowS
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
 from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response, name_json_type
+from console.util.finite_number import parse_int
 
 NO_SCHEDULER = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found"
 NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
@@ -310,6 +312,11 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
         return build_pretty_response("invalid rate which should be larger than 0", 400)
 
     kind = body.get("type", "")
+    if (ttl_s := parse_int(request.get_parameter("ttlSecond")) or 0) > 0:
+        for meta, each in product(chosen_stores, [kind] if kind else ["add-peer", "remove-peer"]):
+            world.pd.config.set_store_limit_temporarily(each, meta.id, float(rate), world.now + ttl_s)
+        world.kernel.note_change()
+        return build_pretty_response("Set store limit successfully.")
     for meta in chosen_stores:
         if kind in ("", "add-peer"):
             meta.add_limit = float(rate)

@@ -28,6 +28,15 @@ def list_limit_findings(*rates: float | None) -> list[str]:
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.STORE_LIMITED and f.component == "tikv1"]
 
 
+def test_store_limit_with_a_ttl_is_reported() -> None:
+    detector, ledger = PdConfigDetector(), Ledger()
+    stores = {"tikv1": Store("tikv1", pd=build_pd_store(1, "tikv1:20160"))}
+    for t, temporary in enumerate(({}, {"add-peer-1": 0.1})):
+        config = {"schedule": {"store-limit": {"1": {"add-peer": 15}}}, "temporary": temporary}
+        run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config=config))
+    assert [each.text for each in ledger.active.values()] == ["tikv1's store limit was cut from 15 to 0.1 peers/min"]
+
+
 def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
     (text,) = list_limit_findings(15, 0.1)
     assert text == "tikv1's store limit was cut from 15 to 0.1 peers/min"
