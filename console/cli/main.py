@@ -18,6 +18,7 @@ from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
+from console.util.data_folder import DATABASE_FILE
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.output_queue import queue_output
 from console.util.own_process import allow_files_for, expand_path_variables, pause_garbage_collection
@@ -32,6 +33,8 @@ from .output.stale_reports import replace_stale_reports
 from .output.standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
 
 WANTS_HELP = "wants_help"  # a key of `click.Context.meta`
+_HELP_COMMANDS = ("help", "completion")
+_REPORTS_OVERDUE = ("arm", "injections", "revert", "status")  # These replace lost watchdogs, for their exit code.
 CORE_SECTION = "Core"
 MORE_HELP = "Use `help --all` to list all commands, `help COMMAND` for options."
 TASK_EXAMPLES = (
@@ -198,6 +201,10 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
         if debug:
             raise click.UsageError(f"--debug: failed to write the log: {error}") from error
     ctx.call_on_close(warn_about_missing_config)  # A command that loads the file reports it earlier.
+    if ctx.invoked_subcommand not in (*_HELP_COMMANDS, *_REPORTS_OVERDUE) and not ctx.meta.get(WANTS_HELP):
+        from .output.unattended import replace_lost_watchdogs
+
+        replace_lost_watchdogs()
     if ctx.invoked_subcommand is None:
         from .commands.run import run as command
 
@@ -208,10 +215,8 @@ def _check_data_access(ctx: click.Context) -> None:
     """Exit with one error if root's files are in the way. A revert continues if it can read the journal."""
     command = ctx.invoked_subcommand
     lockout = describe_lockout()
-    if not lockout or command in ("help", "completion") or ctx.meta.get(WANTS_HELP):
+    if not lockout or command in _HELP_COMMANDS or ctx.meta.get(WANTS_HELP):
         return
-    from console.storage.database import DATABASE_FILE
-
     _print_error(lockout)
     if command != "revert" or not os.access(get_state_dir() / DATABASE_FILE, os.R_OK):
         ctx.exit(ExitCode.CHECK_FAILED if command == "doctor" else ExitCode.NOT_RUN)

@@ -38,6 +38,7 @@ from .platform import get_platform
 from .revert import own_markers
 from .revert.loop import RevertLoop
 from .revert.revert_procedure import Progress, RevertPace, UndoneListener, find_worst_outcome, withdraw
+from .revert.undo_choice import Trigger
 from .safety.guard import depends_on_quorum
 from .safety.guard_input_reader import ClusterReader
 
@@ -262,22 +263,25 @@ class Actor(LabControl):
         reason: str = ASKED_FOR,
         progress: Progress | None = None,
         on_undone: UndoneListener | None = None,
+        *,
+        trigger: Trigger = Trigger.REQUEST,
     ) -> tuple[Revert, ...]:
         """Revert the given injections in parallel. If a revert is already in progress, wait for it.
 
         Args:
             reason: The reason for the revert, recorded in the journal and the audit log.
         """
-        return await self.revert_loop.revert(ids, reason, progress, on_undone)
+        return await self.revert_loop.revert(ids, reason, progress, on_undone, trigger=trigger)
 
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
         """Return the injections that the kill switch reverts.
 
-        These are normally all live injections. If `disarm` is false and `policy.reverts_only_own` is set, injections
-        made by other consoles are excluded.
+        With `disarm`, these are all live injections. Otherwise, those of other hosts are excluded, and if
+        `policy.reverts_only_own` is set, those of all other consoles.
         """
+        injections = self.revert_loop.list_to_revert(Trigger.REQUEST if disarm else Trigger.EXIT)
         includes_all = disarm or not self.policy.reverts_only_own
-        return [i for i in self.live if includes_all or i.owner == self.policy.owner]
+        return [i for i in injections if includes_all or i.owner == self.policy.owner]
 
     async def revert_all(
         self,
@@ -287,7 +291,7 @@ class Actor(LabControl):
         progress: Progress | None = None,
         on_undone: UndoneListener | None = None,
     ) -> tuple[Revert, ...]:
-        """Run the kill switch. This is idempotent, and continues even if the journal fails."""
+        """Run the kill switch. This is idempotent, and continues even if the journal fails or is locked."""
         self._kill_switch.set()
         self._kill_switch = asyncio.Event()
         if disarm:
@@ -318,13 +322,11 @@ class Actor(LabControl):
 
     async def replace_watchdog(self) -> None:
         """Start a watchdog if a fault is unfinished and none is on duty, so that it is reverted after this exits."""
-        has_faults = any(injection.state is not InjectionState.INTENT for injection in self.live)
-        if self._before_first is None or not has_faults or self.db.is_deleted or self.db.untrusted:
+        hosts = {injection.console_host for injection in self.live if injection.state is not InjectionState.INTENT}
+        if self._before_first is None or not hosts or self.db.is_deleted or self.db.untrusted:
             return
         try:
-            if not await has_watchdog(self.db, self.lab.id):
-                if self.db.unwritable:
-                    raise StorageError(self.db.unwritable)
+            if not await has_watchdog(self.db, self.lab.id, hosts):
                 await self._before_first()
                 await self.record_action("watchdog-replaced")
                 self.lab.report_wait("no watchdog was running, so a new one was started")

@@ -10,7 +10,7 @@ from console.model.clients.builtin_load import is_load_run
 from console.model.fault import Injection, InjectionEvent
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.leases import read_boot_clock
+from console.util.host_identity import read_boot_clock
 from console.util.structs import replace
 
 from .cross_platform.builtin_load import find_kind

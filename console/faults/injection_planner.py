@@ -14,6 +14,7 @@ from msgspec import Struct
 from console.model.clients.builtin_load import LOAD_COMPONENT
 from console.model.component import Role
 from console.model.fault import (
+    CONSOLE_HOST,
     DOMAIN,
     FAR_SIDE,
     LEFT_OUT,
@@ -35,9 +36,9 @@ from console.model.servers.locations import list_unlocated
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
-from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.names import PLACE_PATTERN
+from console.util.host_identity import read_boot_clock, read_boot_id, read_host_id
 from console.util.structs import replace
 
 from .cross_platform.builtin_load import BUILTIN_LOAD_KINDS, find_builtin_load
@@ -317,7 +318,7 @@ class InjectionPlanner:
             owner=self._control.policy.owner,
             boot=read_boot_id(),
             expires_boot=read_boot_clock() + lifetime_s,
-            undo=planned.undo,
+            undo={**planned.undo, CONSOLE_HOST: read_host_id()},
         )
 
 

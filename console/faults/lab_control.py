@@ -18,6 +18,7 @@ from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit import AuditTrail
+from console.storage.deferred.backlogs import flush_backlogs
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 
@@ -186,9 +187,8 @@ class LabControl:
 
     async def refresh(self) -> None:
         """Reload the arming state and the journal, which other processes may have changed. Raises StorageError."""
-        if self.journal.has_pending_writes:
-            with contextlib.suppress(StorageError):
-                await self.journal.write_pending()
+        with contextlib.suppress(StorageError):
+            await flush_backlogs(self.db)
         # Read both before updating any state, so that the guard cannot see the console as armed in between.
         damages = await list_unacknowledged_damages(self.db)
         arming = await read_arming(self.db, self.lab.id)

@@ -1,7 +1,7 @@
 """The watchdog: a separate process that reverts injections if their console dies.
 
-It hosts a `RevertLoop`. It survives the terminal closing and the end of a CI job, needs only the database and the
-platform, and exits when nothing is unfinished. On SIGTERM, it reverts every fault first.
+It hosts a `RevertLoop`. It survives the terminal closing, the end of a CI job and SIGKILL, needs only the database and
+the platform, and exits when nothing is unfinished. On SIGTERM, it reverts every fault first.
 """
 
 from __future__ import annotations
@@ -19,15 +19,18 @@ from console.model.fault import DETACHED_OWNER
 from console.settings import Settings, SettingsError, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit import AuditTrail
+from console.storage.deferred.backlogs import flush_backlogs, has_backlog
 from console.storage.journal import Journal
-from console.storage.leases import WATCHDOG_LEASE, acquire_lease, find_holder, release_lease
+from console.storage.leases import WATCHDOG_LEASE, acquire_lease, map_watchdogs, release_lease
+from console.util.host_identity import read_host_id
 from console.util.thread_pool import install_thread_pool
 
 from .lab import Lab
 from .platform import find_platform
 from .registry import Registry
 from .revert import loop
-from .revert.watchdog_process import LOG_NAME, WatchdogProcess, open_log, spawn_watchdog
+from .revert.undo_choice import Trigger
+from .revert.watchdog_process import LOG_NAME, WatchdogProcess, open_log, restart_if_killed, spawn_watchdog
 
 POLL_S = 1.0
 MAX_IDLE_S = 10.0  # the watchdog exits after this time with nothing to do
@@ -44,6 +47,7 @@ class Watchdog:
         self._lab = lab
         self._db = db
         self._name = f"watchdog loop {os.getpid()}"
+        self._lease_names = (WATCHDOG_LEASE, f"{WATCHDOG_LEASE} on {read_host_id()}")
         self._can_write = True
         self.registry = Registry(Journal(db, lab.id))
         self.loop = loop.RevertLoop(lab, db, self.registry, AuditTrail(db, "watchdog"), DETACHED_OWNER)
@@ -70,35 +74,43 @@ class Watchdog:
                     await self._revert_all()
 
     async def renew_lease(self) -> bool:
-        """Return False only if another watchdog holds the lease. If it cannot be written, continue without one."""
+        """Return False only if another watchdog on this host holds the lease. Without a database, continue."""
         try:
             await self._db.attach()
-            other_holder = await acquire_lease(self._db, self._lab.id, WATCHDOG_LEASE, self._name, loop.LEASE_S)
-            await self.registry.journal.write_pending()
+            for name in self._lease_names:
+                other = await acquire_lease(self._db, self._lab.id, name, self._name, loop.LEASE_S, is_urgent=True)
+                if other is None or not other.is_remote:
+                    break
         except StorageError as error:
             if self._can_write:
                 _log.warning("%s; continuing without a lease", error)
             self._can_write = False
             return True
         self._can_write = True
-        return other_holder is None
+        return other is None
 
     async def _release_lease(self) -> None:
         with contextlib.suppress(StorageError):
-            await release_lease(self._db, self._lab.id, WATCHDOG_LEASE, self._name)
+            for name in self._lease_names:
+                await release_lease(self._db, self._lab.id, name, self._name)
 
     async def poll(self) -> bool:
-        """Start the due steps, and return whether anything is unfinished, such as a result that is only in memory."""
+        """Start the due steps, and return whether anything is unfinished, such as a record in the backlog."""
+        db = self._db
         try:
             await self.registry.read_journal()
         except StorageError as error:
             _log.warning("%s; using cached data", error)
-        has_unsaved_results = self.registry.journal.has_pending_writes and not self._db.is_deleted
-        return await self.loop.poll(trusts_leases=self._can_write) or has_unsaved_results
+        is_busy = await self.loop.poll(trusts_leases=self._can_write)
+        with contextlib.suppress(StorageError):
+            await flush_backlogs(db)
+        # After other errors, waiting would not help, and would keep a corrupt file from being rebuilt.
+        can_wait = (db.is_locked or bool(db.unwritable)) and not db.is_deleted
+        return is_busy or (can_wait and has_backlog(db))
 
     async def _revert_all(self) -> None:
         await self.registry.add_live()
-        ids = [injection.id for injection in self.registry.live if not injection.state.stuck]
+        ids = [injection.id for injection in self.loop.list_to_revert(Trigger.EXIT) if not injection.state.stuck]
         await self.loop.revert(ids, "the watchdog was asked to stop")
         while any(injection.id in ids and not injection.state.stuck for injection in self.registry.live):
             await asyncio.sleep(POLL_S)
@@ -121,17 +133,23 @@ async def run_watchdog(
 
 
 async def ensure_watchdog_running(db: Database, database: Path, address: str, project: str, lab: str) -> None:
-    """Wait until a watchdog runs for this lab, and start one if necessary. Raises OSError if none starts."""
+    """Wait until a watchdog runs for this lab on this host, and start one if necessary.
+
+    Raises OSError if none starts, or StorageError.
+    """
+    if db.unwritable and not db.is_locked:  # It could not take its lease.
+        raise StorageError(db.unwritable)
     deadline = time.monotonic() + START_TIMEOUT_S
     process: WatchdogProcess | None = None
     log = database.with_name(LOG_NAME)
     while True:
-        holder = await find_holder(db, lab, WATCHDOG_LEASE)
-        if holder is not None and holder.alive:
+        for name, holder in (await map_watchdogs(db, lab)).items():
+            if holder.is_remote:  # It cannot read this host's clock or processes.
+                continue
             is_outdated = holder.name == f"watchdog {holder.pid}"  # Up to 0.11.0, it gives up on some reverts.
             if holder.on_duty and not is_outdated:
                 return
-            await release_lease(db, lab, WATCHDOG_LEASE, holder.name)  # It exits once another holds the lease.
+            await release_lease(db, lab, name, holder.name)  # It exits once another holds the lease.
         if process is not None and process.poll():
             raise OSError(f"the watchdog exited with code {process.returncode}; see {log}")
         if time.monotonic() > deadline:
@@ -154,14 +172,15 @@ def main(words: list[str]) -> None:
     loop.LOG.setLevel(logging.INFO)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    asyncio.run(_run_process(Path(arguments.database), arguments.docker_host, arguments.project, arguments.lab))
+    with restart_if_killed(words):
+        asyncio.run(_run_process(Path(arguments.database), arguments.docker_host, arguments.project, arguments.lab))
 
 
 async def _run_process(database: Path, address: str, project: str, lab_id: str) -> None:
     install_thread_pool()
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    db = await Database.open(database, repair=False)
+    db = await Database.open(database, repair=False, checks_all=False, is_urgent=True)
     platform = find_platform(address)
     platform.preload_reverts(address)  # An injection waits for the lease, so this precedes the fault.
     lab = platform.open_lab(lab_id, address, project, _load_settings())

@@ -26,6 +26,7 @@ UNTIL_REVERTED: Final = "until_reverted"
 FAR_SIDE: Final = "far_side"  # a key of `undo`
 DOMAIN: Final = "domain"  # a key of `undo`
 LEFT_OUT: Final = "left_out"  # a key of `undo`
+CONSOLE_HOST: Final = "console_host"  # a key of `undo`
 STORE_OR_PD = (Role.STORE, Role.PD)
 ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
@@ -233,6 +234,8 @@ class InjectionState(LabeledEnum):
         return self in (InjectionState.PARTIAL, InjectionState.FAILED)
 
 
+ENDED_CONDITION = "state IN ('reverted', 'gone-with-target', 'forgotten')"
+LIVE_CONDITION = f"NOT {ENDED_CONDITION}"  # `InjectionState.live`, as SQL
 _OWNER = "the injecting console"
 _ANYONE = "any process"
 
@@ -272,6 +275,7 @@ class InjectionEvent(Enum):
 
     def __init__(self, by: str, before: InjectionState | None, after: InjectionState, meaning: str) -> None:
         self.by = by
+        self.is_by_owner = by is _OWNER
         self.before = before
         self.after = after
         self.meaning = meaning
@@ -310,10 +314,6 @@ class Injection(Struct, frozen=True):
     verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
     called: float | None = None  # session time just before the engine call
     returned: float | None = None  # session time when the call returned
-
-    def get_pending_seconds(self, boot: str, now: float) -> float:
-        """Return for how long an unanswered inject call may still take effect, given the boot ID and boot clock."""
-        return max(0.0, self.pending_until_boot - now) if self.boot == boot and self.state.live else 0.0
 
     @property
     def is_undo_accepted(self) -> bool:
@@ -361,6 +361,11 @@ class Injection(Struct, frozen=True):
     def host(self) -> str:
         """The target's host, in a multi-host lab."""
         return str(self.undo.get("host", ""))
+
+    @property
+    def console_host(self) -> str:
+        """The ID of the host whose console injected it. Versions up to 0.12.0 store none."""
+        return str(self.undo.get(CONSOLE_HOST, ""))
 
 
 def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:

@@ -87,6 +87,7 @@ async def open_on_lab(
         await _prune_recordings(options, db)
         recording, no_record_reason = _start_recording(options, mode, lab.project, clock)
 
+    history_db = await db.open_again()  # A long search or report must not hold up the journal's connection.
     resources = SessionResources(
         mode=mode,
         project=lab.project,
@@ -98,7 +99,7 @@ async def open_on_lab(
         supervisor=supervisor,
         recording=recording,
         no_record_reason=no_record_reason,
-        db=db,
+        db=history_db,
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
         is_short=options.is_short,  # the command exits soon
@@ -107,7 +108,7 @@ async def open_on_lab(
         should_retry_login=options.should_retry_login,
         follows_incidents=options.follows_incidents,
         load_command=options.load_command,
-        closers=(*closers, db.close),
+        closers=(*closers, history_db.close, db.close),
     )
     session = _build_with_application(resources, options)
     if notice := lab.describe_start():

@@ -85,14 +85,14 @@ async def preload_reverts(lab: Lab) -> None:
 async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
     """Open the database and create the lab's `Actor`, which injects and reverts faults. Raises OpenError."""
     try:
-        db = await Database.open_in(options.home, repair=not options.read_only)
+        db = await Database.open_in(options.home, repair=not options.read_only, checks_all=options.checks_database)
     except StorageError as error:
         raise OpenError(
             f"failed to open the journal, which is required to revert faults after a crash: {error}", ExitCode.NOT_RUN
         ) from error
     with contextlib.suppress(StorageError):  # The guard reports an unwritable journal.
         await close_ended_simulations(db)
-        await remember_lab(db, lab.id, lab.address, lab.project)
+        await remember_lab(db, lab.id, lab.address, lab.project, is_urgent=True)
 
     owner = DETACHED_OWNER if options.detached else f"console {uuid.uuid4().hex[:12]}"
     policy = Policy(

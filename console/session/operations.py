@@ -12,6 +12,7 @@ from console.faults.cross_platform.builtin_load import BUILTIN_LOAD_KINDS
 from console.faults.injection_planner import build_refused_preview, refuse_unchecked
 from console.faults.platform import get_platform
 from console.faults.revert.revert_procedure import find_worst_outcome
+from console.faults.revert.undo_choice import Trigger
 from console.model.clients.builtin_load import BuiltinLoadState, LoadPhase, LoadRequest
 from console.model.cluster import Cluster
 from console.model.fault import (
@@ -321,8 +322,10 @@ class Operations:
             return replace(worst, component=related_injections[0].domain)
         return worst
 
-    async def revert_injections(self, ids: Sequence[str], reason: str = ASKED_FOR) -> tuple[Revert, ...]:
-        """Revert injections in parallel and verify them. Those that are already reverted are only verified.
+    async def revert_injections(
+        self, ids: Sequence[str], reason: str = ASKED_FOR, *, trigger: Trigger = Trigger.REQUEST
+    ) -> tuple[Revert, ...]:
+        """Revert injections in parallel and verify them. Those that have ended get their stored result.
 
         Args:
             reason: Why they are being reverted.
@@ -334,7 +337,9 @@ class Operations:
         if not correlation_id and ids:
             correlation_id = self._correlation_ids.get(ids[0], "")
         with use_correlation_id(correlation_id):
-            return await self.actor.revert_injections(ids, reason, self._report_result, self._report_removal)
+            return await self.actor.revert_injections(
+                ids, reason, self._report_result, self._report_removal, trigger=trigger
+            )
 
     @correlate_call
     async def revert_all(self, reason: str, *, disarm: bool = True) -> tuple[Revert, ...]:

@@ -33,8 +33,9 @@ from console.faults.scratch.record import (
 )
 from console.settings import get_state_dir
 from console.storage.audit_log import audit
-from console.storage.database import DATABASE_FILE, open_database
+from console.storage.database import open_database
 from console.storage.labs import has_run_in_progress, list_labs, list_labs_with_live
+from console.util.data_folder import DATABASE_FILE
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 
 from .crash_recovery.offline_revert import close_removed_lab, revert_faults_of

@@ -18,7 +18,7 @@ from console.util.secrets import redact_secrets
 from .connection import StorageError, read_check_result
 from .database import Database
 
-# All persistent data. Leases are omitted because they are transient.
+# All persistent data. Leases and receipts are omitted because they are transient.
 EXPORTED_TABLES = (
     "labs",
     "lever",

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from console.util.host_identity import ProcessIdentity, identify_this_process
+
 from .database import Database
-from .leases import ProcessIdentity, identify_this_process
 
 
 async def add_keys(db: Database, lab: str, run_id: str, parts: int, cluster_id: str) -> None:

@@ -12,22 +12,32 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from console.model.fault import LIVE_CONDITION
 from console.util.data_folder import refuse_link
 
 from .folder import find_network_type
-from .migrations import MIGRATION_STEPS
+from .migrations import MIGRATION_STEPS, TRANSIENT_TABLES
 from .salvage import insert_rows, salvage_rows
 from .search_index import prepare_indexes
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
-from .transaction import hold_transaction
+from .transaction import hold_transaction, read_primary_code
 
 BUSY_TIMEOUT_S = 5.0
+URGENT_OPEN_S = 1.0  # The fallback is a copy of the whole file, so this outlasts another process's checkpoint.
 _DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-_PRIMARY_CODE_MASK = 0xFF  # the low byte of an extended result code is its primary code
+# These read every row that a revert needs, and so raise an error if one is corrupt. They take milliseconds.
+_READ_REVERT_ROWS = (
+    "SELECT * FROM injections WHERE rowid IN (SELECT rowid FROM injections WHERE " + LIVE_CONDITION + ")",  # noqa: S608
+    *("SELECT * FROM labs", "SELECT * FROM lever", "SELECT * FROM leases", "SELECT * FROM damages"),
+)
 
 
 class StorageError(Exception):
     """The database cannot be used. The message names the file and the cause."""
+
+
+class AlreadyWrittenError(Exception):
+    """A transaction with the same receipt has been committed."""
 
 
 class DatabaseDamagedError(sqlite3.DatabaseError):
@@ -41,8 +51,7 @@ def is_damage(error: BaseException) -> bool:
     """
     if isinstance(error, DatabaseDamagedError):
         return True
-    code = getattr(error, "sqlite_errorcode", None)
-    return code is not None and (code & _PRIMARY_CODE_MASK) in _DAMAGE_CODES
+    return read_primary_code(error) in _DAMAGE_CODES
 
 
 def read_check_result(rows: Sequence[Sequence[object] | sqlite3.Row]) -> str:
@@ -50,13 +59,14 @@ def read_check_result(rows: Sequence[Sequence[object] | sqlite3.Row]) -> str:
     return str(rows[0][0]) if rows else "no response"
 
 
-def open_file(path: Path) -> sqlite3.Connection:
+def open_file(path: Path, *, checks_all: bool, is_urgent: bool) -> sqlite3.Connection:
     """Open or create the database file. Raises OSError, sqlite3.Error, or StorageError if its schema is too new."""
     _prepare_file(path)
-    return _prepare_connection(_open_connection(path), path)
+    connection = _open_connection(path, min(BUSY_TIMEOUT_S, URGENT_OPEN_S) if is_urgent else BUSY_TIMEOUT_S)
+    return _prepare_connection(connection, path, checks_all=checks_all)
 
 
-def open_copy(path: Path) -> sqlite3.Connection:
+def open_copy(path: Path, *, checks_all: bool = True) -> sqlite3.Connection:
     """Return an in-memory copy of the last committed state, for a file that cannot be opened in place.
 
     If the file is corrupt, the copy contains the salvageable rows. Raises OSError if the file cannot be read, or
@@ -72,7 +82,7 @@ def open_copy(path: Path) -> sqlite3.Connection:
     copy = _open_connection(":memory:")
     try:
         copy.deserialize(bytes(image))
-        return _prepare_connection(copy, path)
+        return _prepare_connection(copy, path, checks_all=checks_all)
     except sqlite3.DatabaseError as error:
         copy.close()
         if not is_damage(error):
@@ -89,8 +99,8 @@ def open_salvaged(target: Path | str, image: bytearray, kept_as: str, reason: st
     return new_connection
 
 
-def _open_connection(target: Path | str) -> sqlite3.Connection:
-    return sqlite3.connect(target, timeout=BUSY_TIMEOUT_S, isolation_level=None, check_same_thread=False)
+def _open_connection(target: Path | str, timeout_s: float = 0.0) -> sqlite3.Connection:
+    return sqlite3.connect(target, timeout=timeout_s, isolation_level=None, check_same_thread=False)
 
 
 def _prepare_file(path: Path) -> None:
@@ -119,11 +129,14 @@ def _refuse_links(path: Path) -> None:
         raise StorageError(f"{error.filename}: {error.strerror}") from error
 
 
-def _prepare_connection(connection: sqlite3.Connection, path: Path, *, use_wal: bool = True) -> sqlite3.Connection:
+def _prepare_connection(
+    connection: sqlite3.Connection, path: Path, *, use_wal: bool = True, checks_all: bool = True
+) -> sqlite3.Connection:
     """Configure a connection, check the database's integrity, and migrate its schema.
 
     Args:
         use_wal: Enable WAL mode, if the file system supports it.
+        checks_all: Check the whole file, which takes seconds with years of data. Otherwise, read what reverts need.
     """
     try:
         connection.row_factory = sqlite3.Row
@@ -132,10 +145,11 @@ def _prepare_connection(connection: sqlite3.Connection, path: Path, *, use_wal: 
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute("PRAGMA foreign_keys=ON")
         connection.execute("PRAGMA secure_delete=ON")  # deleted journal data may contain secrets
-        result = read_check_result(connection.execute("PRAGMA quick_check(1)").fetchall())
-        if result != "ok":
+        if checks_all and (result := read_check_result(connection.execute("PRAGMA quick_check(1)").fetchall())) != "ok":
             raise DatabaseDamagedError(f"integrity check failed: {result}")
         _migrate_schema(connection, path)
+        for sql in (*(() if checks_all else _READ_REVERT_ROWS), *TRANSIENT_TABLES):
+            connection.execute(sql).fetchall()
         prepare_indexes(connection)
     except BaseException:
         connection.close()

@@ -16,18 +16,20 @@ import os
 import sqlite3
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 import aiosqlite
 
-from console.util.data_folder import can_others_write
+from console.util.data_folder import DATABASE_FILE, can_others_write, refuse_link
 from console.util.virtual_time import is_virtual_time
 
 from .connection import (
     BUSY_TIMEOUT_S,
+    URGENT_OPEN_S,
+    AlreadyWrittenError,
     DatabaseDamagedError,
     StorageError,
     is_damage,
@@ -38,12 +40,14 @@ from .connection import (
 )
 from .folder import FolderLock
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
-from .transaction import hold_transaction
+from .transaction import hold_transaction, is_busy
 
 _REBUILT_MARK = ".rebuilt-"
 _CURSOR_CHUNK_ROWS = 64  # the default of `aiosqlite.connect`
-DATABASE_FILE = "console.db"  # in the data directory
 LOCK_RETRY_S = 0.1
+URGENT_WAIT_S = 0.25  # for a lock, before a revert continues without the database
+TRUNCATE_ATTEMPTS = 10
+RECEIPT_S = 7 * 86400.0  # how long a receipt is kept
 MIN_FREE_BYTES = 1 << 20  # disk space for an injection, its revert and their audit rows
 
 
@@ -90,6 +94,11 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
     return path.with_name(f"{path.name}.damaged-{stamp}")
 
 
+def _get_damage_flag(path: Path) -> Path:
+    """Return the file whose presence says that a query has met corruption, so that the next open checks everything."""
+    return path.with_name(f"{path.name}.suspect")
+
+
 def _read_inode(path: Path) -> int | None:
     try:
         return path.stat().st_ino
@@ -112,6 +121,14 @@ def _is_sheltered(file: Path) -> bool:
     """Return whether the file is in a directory that only this user can enter."""
     folder = file.parent.stat()
     return folder.st_uid == os.getuid() and not folder.st_mode & 0o011
+
+
+class _OpenMode(NamedTuple):
+    """The options of `Database.open`."""
+
+    repair: bool = False
+    checks_all: bool = True
+    is_urgent: bool = False
 
 
 class _InlineConnection(aiosqlite.Connection):
@@ -142,43 +159,48 @@ class Database:
             await db.close()
     """
 
-    def __init__(
-        self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, copy_reason: str, repair: bool
-    ) -> None:
+    def __init__(self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, mode: _OpenMode) -> None:
         self.path = path
         self.untrusted = _describe_other_writer(path)  # why its revert plans must not be run; empty if they may
-        self._repair = repair
+        self.unsaved: dict[str, bytes] = {}  # the backlog entries that have no file
+        self.is_closed = False
+        self._mode = mode
         self._db = connection
         self._lock = lock
-        self._copy_reason = copy_reason  # why `_db` is an in-memory copy; empty if it is the file
-        self._is_closed = False
+        self._copy_reason = ""  # why `_db` is an in-memory copy; empty if it is the file
+        self._locked_since: float | None = None  # set from a wait that has timed out until the next write
         self._data_version = 0
         self._inode = _read_inode(path)
 
     @staticmethod
-    async def open(path: Path, *, repair: bool = True) -> Database:
+    async def open(path: Path, *, repair: bool = True, checks_all: bool = True, is_urgent: bool = False) -> Database:
         """Open or create the database. Raises StorageError if the file cannot be read at all.
 
         If the file is not writable, an in-memory copy is opened instead. See `unwritable`.
 
         Args:
             repair: Rebuild a corrupt file from its readable rows. If False, the file is left unchanged.
+            checks_all: Check the whole file's integrity. If False, only the rows that reverts need are checked, unless
+                an earlier query has met corruption.
+            is_urgent: Wait only briefly for a lock that blocks reads.
         """
+        mode = _OpenMode(repair, checks_all or _get_damage_flag(path).exists(), is_urgent)
         try:
-            connection, lock = await _open_locked(path, repair)
-            return Database(path, connection, lock, copy_reason="", repair=repair)
+            return Database(path, *await _open_locked(path, mode), mode)
         except (OSError, sqlite3.Error) as error:
-            reason = _describe_error(error)
+            failure = error
         try:
-            copy = await _connect(partial(open_copy, path))
-            return Database(path, copy, lock=None, copy_reason=reason, repair=repair)
+            copy = await _connect(partial(open_copy, path, checks_all=mode.checks_all or is_damage(failure)))
         except (OSError, sqlite3.Error) as error:
             raise StorageError(f"{path}: {error}") from error
+        db = Database(path, copy, None, mode)
+        db._note_open_failure(failure)
+        return db
 
     @staticmethod
-    async def open_in(home: Path, *, repair: bool = True) -> Database:
+    async def open_in(home: Path, *, repair: bool = True, checks_all: bool = True, is_urgent: bool = False) -> Database:
         """Open the database in a data directory. Raises StorageError."""
-        return await Database.open(home / DATABASE_FILE, repair=repair)
+        return await Database.open(home / DATABASE_FILE, repair=repair, checks_all=checks_all, is_urgent=is_urgent)
 
     @staticmethod
     def open_in_memory(home: Path) -> Database:
@@ -188,7 +210,17 @@ class Database:
             home: An empty directory.
         """
         path = home / DATABASE_FILE
-        return Database(path, _InlineConnection(open_copy(path)), lock=None, copy_reason="", repair=False)
+        return Database(path, _InlineConnection(open_copy(path)), None, _OpenMode())
+
+    async def open_again(self) -> Database:
+        """Return a second connection to the file, which has its own thread. Without one, return this connection."""
+        if self._lock is None or isinstance(self._db, _InlineConnection):
+            return self
+        mode = self._mode._replace(repair=False, checks_all=False)
+        try:
+            return Database(self.path, *await _open_locked(self.path, mode), mode)
+        except OSError, sqlite3.Error, StorageError:
+            return self
 
     @property
     def _is_copy(self) -> bool:
@@ -203,6 +235,22 @@ class Database:
         not start new work while it is set.
         """
         return self._copy_reason or _describe_full_disk(self.path.parent)
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether the last wait for another process's lock timed out, and nothing has been written since."""
+        return self._locked_since is not None
+
+    @property
+    def lock_error(self) -> str:
+        """Says that the database is locked, once that has lasted longer than an ordinary write waits."""
+        is_lasting = self._locked_since is not None and time.monotonic() - self._locked_since >= BUSY_TIMEOUT_S
+        return f"{self.path}: another process has locked the database" if is_lasting else ""
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether a query has met corruption. The file can be rebuilt once no process has it open."""
+        return _get_damage_flag(self.path).exists()
 
     @property
     def is_deleted(self) -> bool:
@@ -220,23 +268,34 @@ class Database:
         if not self._is_copy:
             return True
         try:
-            connection, lock = await _open_locked(self.path, self._repair)
+            connection, lock = await _open_locked(self.path, self._mode._replace(is_urgent=True))
         except (OSError, sqlite3.Error, StorageError) as error:
-            self._copy_reason = _describe_error(error)
+            self._note_open_failure(error)
             return False
         copy = self._db
         self._db = connection
         self._lock = lock
         self._copy_reason = ""
+        self._locked_since = None
         self._inode = _read_inode(self.path)
         await copy.close()
         return True
 
-    async def transact[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
+    def _note_open_failure(self, error: Exception) -> None:
+        self._copy_reason = _describe_error(error)
+        self._locked_since = (self._locked_since or time.monotonic()) if is_busy(error) else None
+
+    async def transact[T](
+        self, work: Callable[[sqlite3.Connection], T], *, is_urgent: bool = False, receipt: str = ""
+    ) -> T:
         """Run `work` in a durable transaction and return its result. Raises StorageError.
 
         The transaction is committed when `work` returns, and rolled back if it raises. `work` runs in the connection's
         thread, so a busy event loop never prolongs the file lock.
+
+        Args:
+            is_urgent: Wait only briefly for another process's lock, and not at all if the last wait timed out.
+            receipt: A unique name for the transaction. If it has been committed before, AlreadyWrittenError is raised.
         """
         self._check_open()
         if self._is_copy:
@@ -244,17 +303,42 @@ class Database:
 
         def run_transaction(connection: sqlite3.Connection) -> T:
             with hold_transaction(connection):
+                if receipt:
+                    _add_receipt(connection, receipt)
                 return work(connection)
 
-        return await self.use_connection(run_transaction)
+        urgent_s = 0.0 if self.is_locked else URGENT_WAIT_S
+        result = await self._run(run_transaction, urgent_s if is_urgent else BUSY_TIMEOUT_S)
+        self._locked_since = None
+        return result
 
     async def use_connection[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
-        """Run `work` in the connection's thread, without a transaction and even on a copy. Raises StorageError."""
-        self._check_open()
-        try:
-            return cast("T", await self._db._execute(work, self._db._conn))  # type: ignore[no-untyped-call]
-        except sqlite3.Error as error:
-            raise StorageError(f"{self.path}: {_describe_error(error)}") from error
+        """Run `work` in the connection's thread, without a transaction and even on a copy. Raises StorageError.
+
+        If it meets another process's lock, it is repeated.
+        """
+        return await self._run(work, URGENT_WAIT_S if self.is_locked else BUSY_TIMEOUT_S)
+
+    async def _run[T](self, work: Callable[[sqlite3.Connection], T], wait_s: float) -> T:
+        """Wait for locks here and not in the connection's thread, where every other query would queue behind it."""
+        began = time.monotonic()
+        while True:
+            self._check_open()
+            try:
+                return cast("T", await self._db._execute(work, self._db._conn))  # type: ignore[no-untyped-call]
+            except sqlite3.Error as error:
+                waited_s = time.monotonic() - began
+                if not is_busy(error) or waited_s >= wait_s:
+                    self._note_query_failure(error)
+                    raise StorageError(f"{self.path}: {_describe_error(error)}") from error
+            await asyncio.sleep(min(LOCK_RETRY_S, waited_s / 4 + 0.001))
+
+    def _note_query_failure(self, error: sqlite3.Error) -> None:
+        if is_busy(error):
+            self._locked_since = self._locked_since or time.monotonic()
+        elif is_damage(error) and not self._is_copy:
+            with suppress(OSError):
+                refuse_link(_get_damage_flag(self.path)).touch(0o600)
 
     async def execute(self, sql: str, values: Iterable[Any] = ()) -> int:
         """Run one statement in a durable transaction, and return the number of changed rows. Raises StorageError."""
@@ -262,19 +346,19 @@ class Database:
 
     async def fetch_rows(self, sql: str, values: Iterable[Any] = ()) -> list[sqlite3.Row]:
         """Return all rows of a query. Raises StorageError."""
-        self._check_open()
-        try:
-            return list(await self._db.execute_fetchall(sql, tuple(values)))
-        except sqlite3.Error as error:
-            raise StorageError(f"{self.path}: {error}") from error
+        values = tuple(values)
+        return await self.use_connection(lambda connection: connection.execute(sql, values).fetchall())
 
     async def truncate_log(self) -> bool:
         """Truncate the WAL, which would otherwise keep copies of deleted data. Raises StorageError.
 
         Returns False if another process is using the WAL, so that it could not be truncated.
         """
-        is_busy, *_ = (await self.fetch_rows("PRAGMA wal_checkpoint(TRUNCATE)"))[0]
-        return not is_busy
+        for _ in range(TRUNCATE_ATTEMPTS):
+            if not (await self.fetch_rows("PRAGMA wal_checkpoint(TRUNCATE)"))[0]["busy"]:
+                return True
+            await asyncio.sleep(LOCK_RETRY_S)
+        return False
 
     async def has_external_writes(self) -> bool:
         """Return whether another connection has written since the last call. Raises StorageError."""
@@ -283,7 +367,7 @@ class Database:
         return bool(self._data_version != before)
 
     def _check_open(self) -> None:
-        if self._is_closed:  # late callers after the session ends get a regular StorageError
+        if self.is_closed:  # late callers after the session ends get a regular StorageError
             raise StorageError(f"{self.path}: database is closed")
 
     async def copy_into(self, target: aiosqlite.Connection) -> None:
@@ -300,7 +384,7 @@ class Database:
 
     async def close(self) -> None:
         """Close the connection. This is idempotent."""
-        self._is_closed = True
+        self.is_closed = True
         try:
             await self._db.close()
         except sqlite3.Error, ValueError:
@@ -311,16 +395,24 @@ class Database:
 
 
 @asynccontextmanager
-async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Database]:
+async def open_database(
+    home: Path, *, repair: bool = False, checks_all: bool = True, is_urgent: bool = False
+) -> AsyncIterator[Database]:
     """Open the database in a data directory, and close it when the block exits. Raises StorageError."""
-    db = await Database.open_in(home, repair=repair)
+    db = await Database.open_in(home, repair=repair, checks_all=checks_all, is_urgent=is_urgent)
     try:
         yield db
     finally:
         await db.close()
 
 
-async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, FolderLock]:
+def _add_receipt(connection: sqlite3.Connection, name: str) -> None:
+    if not connection.execute("INSERT OR IGNORE INTO receipts VALUES (?, ?)", (name, time.time())).rowcount:
+        raise AlreadyWrittenError(name)
+    connection.execute("DELETE FROM receipts WHERE at_wall < ?", (time.time() - RECEIPT_S,))
+
+
+async def _open_locked(path: Path, mode: _OpenMode) -> tuple[aiosqlite.Connection, FolderLock]:
     """Open the database file, repairing it if requested, and return the connection and the directory lock.
 
     Each pass of the loop has two steps:
@@ -328,7 +420,7 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
     1. Open the file under a shared lock. This is skipped if another process holds the exclusive lock, or if a rebuild
        was interrupted.
     2. If that did not succeed, take the exclusive lock. Rebuild the file if step 1 found it corrupt, and otherwise
-       finish the interrupted rebuild, if any. If the lock is busy, wait for up to `BUSY_TIMEOUT_S`.
+       finish the interrupted rebuild, if any. If the lock is busy, wait for it.
 
     A file that is still corrupt right after its rebuild is not rebuilt again.
 
@@ -336,7 +428,7 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     lock = FolderLock(path.parent)
-    deadline = time.monotonic() + BUSY_TIMEOUT_S
+    deadline = time.monotonic() + (URGENT_OPEN_S if mode.is_urgent else BUSY_TIMEOUT_S)
     has_rebuilt = False
     try:
         while True:
@@ -344,9 +436,9 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
             can_open = lock.take_shared() and find_unfinished(path) is None
             if can_open:
                 try:
-                    return await _connect(partial(open_file, path)), lock
+                    return await _connect(partial(_open_checked, path, mode)), lock
                 except sqlite3.Error as error:
-                    may_rebuild = repair and not has_rebuilt
+                    may_rebuild = mode.repair and not has_rebuilt
                     if not may_rebuild or not is_damage(error):
                         raise
                     damage = error
@@ -365,6 +457,14 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
         raise
 
 
+def _open_checked(path: Path, mode: _OpenMode) -> sqlite3.Connection:
+    connection = open_file(path, checks_all=mode.checks_all, is_urgent=mode.is_urgent)
+    if mode.checks_all:
+        with suppress(OSError):
+            _get_damage_flag(path).unlink()
+    return connection
+
+
 def _repair_file(path: Path, damage: sqlite3.Error | None) -> None:
     """Rebuild a file that was found corrupt, or else finish an interrupted rebuild. Needs the exclusive lock."""
     if damage is None:
@@ -378,6 +478,7 @@ async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqli
     opened_file = await asyncio.to_thread(open_connection)
     if is_virtual_time():  # The clock would run ahead while a thread works.
         return _InlineConnection(opened_file)
+    opened_file.execute("PRAGMA busy_timeout=0")  # See `Database._run`.
     connection = aiosqlite.Connection(lambda: opened_file, _CURSOR_CHUNK_ROWS)
     connection._thread.daemon = True  # an unclosed connection must not block process exit
     return await connection

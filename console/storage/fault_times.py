@@ -11,12 +11,12 @@ from itertools import accumulate
 
 from msgspec import Struct
 
+from console.model.fault import ENDED_CONDITION
 from console.model.fault_types import LOAD_FAULTS
 from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket
 
 from . import tickets
 from .database import Database
-from .journal import ENDED_CONDITION
 from .leases import TICKET_LEASE_PREFIX, has_living_holder
 
 MAX_INJECTIONS = 500

@@ -5,24 +5,25 @@ Journal corruption is reported until a user acknowledges it, because a lost inje
 
 from __future__ import annotations
 
+import contextlib
 import json
-import logging
 import time
 from collections.abc import Callable
 from functools import lru_cache
+from itertools import pairwise
 from sqlite3 import Connection, Row
-from typing import Any, TypedDict, Unpack
+from typing import Any, NamedTuple, TypedDict, Unpack
 
 from msgspec import Struct, to_builtins
 
-from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
+from console.model.fault import LIVE_CONDITION, UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.util.formatting import format_utc
 from console.util.structs import replace
 
 from .connection import StorageError
 from .database import Database
+from .deferred.injection_change import JOURNAL_BACKLOG, ConcurrentUpdateError, InjectionChange, add_step, write_change
 
-LOG = logging.getLogger(__name__)
 # Columns that are stored without conversion.
 _PLAIN_COLUMNS = (
     "id",
@@ -36,8 +37,6 @@ _PLAIN_COLUMNS = (
     "note",
 )
 _FIELD_BY_COLUMN = {**{name: name for name in _PLAIN_COLUMNS}, "lands_boot": "pending_until_boot"}
-ENDED_CONDITION = "state IN ('reverted', 'gone-with-target', 'forgotten')"
-LIVE_CONDITION = f"NOT {ENDED_CONDITION}"  # InjectionState.live, as SQL
 
 
 class Damage(Struct, frozen=True):
@@ -69,16 +68,18 @@ async def acknowledge_damages(db: Database, actor: str, reason: str) -> list[Dam
 _ENDED_STATES = frozenset(state.value for state in InjectionState if not state.live)
 
 
-class ConcurrentUpdateError(StorageError):
-    """Another process changed the injection concurrently."""
-
-
 class RevertSteps(Struct, frozen=True):
     """The reason and timing of an injection's last revert. Times are Unix seconds."""
 
     reason: str
     began_wall: float
     ended_wall: float
+
+
+class _Step(NamedTuple):
+    state: str
+    at_wall: float
+    note: str
 
 
 class InjectionChanges(TypedDict, total=False):
@@ -92,16 +93,17 @@ class Journal:
     """The write-ahead log of the injections in one lab.
 
     `begin` commits an injection and its revert plan before the fault is applied. `transition` records each state
-    change, and `end` the result of the revert. Consoles, commands and the watchdog each create their own `Journal` on
+    change, including the result of the revert. Consoles, commands and the watchdog each create their own `Journal` on
     the shared database, which is how they find faults that a crashed process left behind::
 
         leftovers = await Journal(db, lab.id).list_live()
+
+    The steps of a revert never wait for a lock. They go to the backlog, which all reads include.
     """
 
     def __init__(self, db: Database, lab: str) -> None:
         self._db = db
         self.lab = lab
-        self._unwritten: dict[str, Injection] = {}  # revert results that could not be written to disk
         self._parse_ended = lru_cache(maxsize=128)(_parse_injection)
 
     @property
@@ -117,7 +119,7 @@ class Journal:
 
         def add_rows(db: Connection) -> None:
             db.execute(f"INSERT INTO injections ({names}) VALUES ({marks})", tuple(columns.values()))  # noqa: S608 - names of our own
-            _add_step(db, injection, injection.note)
+            add_step(db, injection.id, injection.state, time.time(), injection.note)
 
         await self._db.transact(add_rows)
 
@@ -129,15 +131,25 @@ class Journal:
         Raises:
             ConcurrentUpdateError: The event is not allowed in the journaled state, or another process has already
                 reverted the injection.
-            StorageError: The journal is not writable.
+            StorageError: The journal is not writable. The step of a revert is then kept in memory.
         """
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
-        # A change between live states must not reopen an injection that another process has closed.
-        stays_live = after.state.live and injection.state.live
-        changed_fields = ("state", "note", *changes)
-        return await self._write_change(
-            after, note, changed_fields, require_state=event.before, require_live=stays_live
+        change = InjectionChange(
+            injection.id,
+            time.time(),
+            state=after.state,
+            note=after.note,
+            step_note=note,
+            require_state=event.before,
+            # A change between live states must not reopen an injection that another process has closed.
+            require_live=True if after.state.live and injection.state.live else None,
+            **changes,
         )
+        if event.is_by_owner:  # The fault must not be applied unless it is journaled.
+            await self._write_now(change)
+        else:
+            await self._write_soon(change)
+        return after if after.state.live else _remove_secrets(after)
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Transfer an injection to a new owner, and return the updated injection.
@@ -146,120 +158,53 @@ class Journal:
             ConcurrentUpdateError: The journaled state differs from that of `injection`.
             StorageError: The journal is not writable.
         """
-        after = replace(injection, owner=owner, note=note)
-        return await self._write_change(after, note, ("owner", "note"), require_state=injection.state)
+        state = injection.state
+        await self._write_now(
+            InjectionChange(injection.id, time.time(), state, note, step_note=note, owner=owner, require_state=state)
+        )
+        return replace(injection, owner=owner, note=note)
 
     async def set_pending(self, injection_id: str, until_boot: float) -> None:
         """Change `pending_until_boot` of an ended injection. Raises StorageError."""
-        sql = f"UPDATE injections SET lands_boot=? WHERE id=? AND {ENDED_CONDITION}"  # noqa: S608 - a constant
-        await self._db.execute(sql, (until_boot, injection_id))
+        change = InjectionChange(injection_id, time.time(), pending_until_boot=until_boot, require_live=False)
+        with contextlib.suppress(ConcurrentUpdateError):
+            await self._write_soon(change)
 
-    async def _write_change(
-        self,
-        new_injection: Injection,
-        note: str,
-        changed_fields: tuple[str, ...],
-        *,
-        require_state: InjectionState | None = None,
-        require_live: bool = False,
-    ) -> Injection:
-        """Update the changed columns, add a step with `note`, and return the injection as written.
+    async def _write_now(self, change: InjectionChange, *, is_urgent: bool = False) -> None:
+        await JOURNAL_BACKLOG.flush(self._db, is_urgent=is_urgent)
+        await write_change(self._db, change, is_urgent=is_urgent)
 
-        Secrets are removed from an injection that has ended.
-
-        Args:
-            require_state: Raise ConcurrentUpdateError unless this is the journaled state.
-            require_live: Raise ConcurrentUpdateError unless the journaled state is live.
-        """
-        drops_secrets = not new_injection.state.live and _has_secrets(new_injection)
-        if drops_secrets:
-            new_injection = _remove_secrets(new_injection)
-            changed_fields = (*changed_fields, "undo")
-        columns = {
-            name: value
-            for name, value in _build_row(new_injection).items()
-            if _FIELD_BY_COLUMN.get(name, name) in changed_fields
-        }
-        assignments = ", ".join(f"{name}=?" for name in columns)
-
-        condition = "id=?"
-        values = [*columns.values(), new_injection.id]
-        if require_state is not None:
-            condition += " AND state=?"
-            values.append(require_state.value)
-        if require_live:
-            condition += f" AND {LIVE_CONDITION}"
-        is_conditional = require_state is not None or require_live
-
-        def change_row(db: Connection) -> None:
-            cursor = db.execute(f"UPDATE injections SET {assignments} WHERE {condition}", values)  # noqa: S608 - names of our own
-            if is_conditional and not cursor.rowcount:
-                raise ConcurrentUpdateError(
-                    f"injection {new_injection.id} was changed by another process in the meantime"
-                )
-            _add_step(db, new_injection, note)
-
-        await self._db.transact(change_row)
-        self._unwritten.pop(new_injection.id, None)
-        if drops_secrets:
-            await self._erase_secrets_from_wal(new_injection)
-        return new_injection
-
-    async def _erase_secrets_from_wal(self, ended_injection: Injection) -> None:
-        """Truncate the WAL to erase old versions of the row, which hold a command line that may contain secrets.
-
-        `_remove_secrets` removes it only from the current version. Failures are logged rather than raised, because the
-        state change is already committed.
-        """
+    async def _write_soon(self, change: InjectionChange) -> None:
         try:
-            if not await self._db.truncate_log():
-                LOG.warning(
-                    "the command of %s stays in the database's log while another process reads", ended_injection.id
-                )
-        except StorageError as error:
-            LOG.warning("the command of %s may stay in the database's log: %s", ended_injection.id, error)
-
-    async def end(
-        self, injection: Injection, event: InjectionEvent, note: str, **changes: Unpack[InjectionChanges]
-    ) -> None:
-        """Record the result of a revert. Raises ConcurrentUpdateError or StorageError.
-
-        If the journal is not writable, the result is kept in memory until `write_pending` succeeds.
-        """
-        try:
-            await self.transition(injection, event, note, **changes)
+            return await self._write_now(change, is_urgent=True)
         except ConcurrentUpdateError:
             raise
-        except StorageError:
-            self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)
-            raise
-
-    @property
-    def has_pending_writes(self) -> bool:
-        """Whether there are revert results that have not been written yet."""
-        return bool(self._unwritten)
+        except StorageError as error:
+            cause = error
+        stored = None
+        with contextlib.suppress(StorageError):
+            stored = await self.get(change.id)
+        if stored is not None:
+            change.check(stored.state)
+        await JOURNAL_BACKLOG.add(self._db, change, cause)
+        if change.require_state is InjectionState.INTENT:  # Its owner may be starting it at this moment.
+            request = InjectionChange(change.id, change.at_wall, InjectionState.REVERTING, require_live=True)
+            await JOURNAL_BACKLOG.add(self._db, request, cause)
+        return None
 
     def get_latest(self, injection: Injection) -> Injection:
-        """Return the injection, or its newer in-memory state if a write is pending."""
-        return self._unwritten.get(injection.id, injection)
-
-    async def write_pending(self) -> None:
-        """Retry writing the pending revert results. Raises StorageError if that still fails."""
-        for injection in list(self._unwritten.values()):
-            try:
-                fields = ("state", "note", "pending_until_boot", "verified")
-                await self._write_change(injection, injection.note, fields, require_live=injection.state.live)
-            except ConcurrentUpdateError:  # Another process has ended it.
-                self._unwritten.pop(injection.id, None)
+        """Return the injection with the changes that are in the backlog."""
+        return _apply_changes(injection, JOURNAL_BACKLOG.read(self._db))
 
     async def list_live(self) -> list[Injection]:
         """Return the injections that may still affect the system, oldest first. Raises StorageError."""
         injections = await self._read_injections(f"AND {LIVE_CONDITION} ORDER BY began_wall, id")
-        return [injection for injection in injections if injection.state.live]  # A pending write may have closed one.
+        return [injection for injection in injections if injection.state.live]  # The backlog may have ended one.
 
     async def list_unfinished(self) -> list[Injection]:
         """Return the live injections, and the ended ones that may still have a marker. Raises StorageError."""
-        return await self._read_injections(f"AND ({LIVE_CONDITION} OR lands_boot != 0) ORDER BY began_wall, id")
+        injections = await self._read_injections(f"AND ({LIVE_CONDITION} OR lands_boot != 0) ORDER BY began_wall, id")
+        return [injection for injection in injections if injection.state.live or injection.pending_until_boot]
 
     async def list_recent(self, limit: int = 50) -> list[Injection]:
         """Return the newest injections, live or not, newest first. Raises StorageError."""
@@ -272,9 +217,9 @@ class Journal:
 
     async def _read_injections(self, clauses: str, *values: Any) -> list[Injection]:
         sql = f"SELECT * FROM injections WHERE lab=? {clauses}"  # noqa: S608 - clauses of our own
+        changes = JOURNAL_BACKLOG.read(self._db)
         rows = await self._db.fetch_rows(sql, (self.lab, *values))
-        injections = [self._parse_row(row) for row in rows]
-        return [self.get_latest(injection) for injection in injections]
+        return [_apply_changes(self._parse_row(row), changes) for row in rows]
 
     def _parse_row(self, row: Row) -> Injection:
         """Parse a row. Ended injections are polled again and again, so their unchanged rows are parsed only once."""
@@ -288,52 +233,42 @@ class Journal:
 
     async def find_revert_reason(self, injection_id: str) -> str:
         """Return the reason for an injection's last revert, or an empty string if it is unknown."""
-        # The step that enters the state has the reason. Later ones have the results of retries.
-        sql = (
-            "SELECT step.note FROM steps step JOIN steps previous USING (injection) WHERE injection=? AND step.state=?"
-            " AND previous.seq=step.seq - 1 AND previous.state != step.state AND step.note != ''"
-            " ORDER BY step.seq DESC LIMIT 1"
-        )
         try:
-            rows = await self._db.fetch_rows(sql, (injection_id, InjectionState.REVERTING.value))
+            return _find_reason(await self._list_steps(injection_id))
         except StorageError:
             return ""
-        return str(rows[0]["note"]) if rows else ""
 
     async def find_revert_steps(self, injection_id: str) -> RevertSteps | None:
         """Return an injection's last revert, or None if it has none. Raises StorageError."""
-        rows = await self._db.fetch_rows(
-            "SELECT state, at_wall FROM steps WHERE injection=? ORDER BY seq", (injection_id,)
-        )
-        starts = [row["at_wall"] for row in rows if row["state"] == InjectionState.REVERTING.value]
-        if not starts:
-            return None
-        return RevertSteps(await self.find_revert_reason(injection_id), starts[-1], rows[-1]["at_wall"])
+        steps = await self._list_steps(injection_id)
+        starts = [step.at_wall for step in steps if step.state == InjectionState.REVERTING.value]
+        return RevertSteps(_find_reason(steps), starts[-1], steps[-1].at_wall) if starts else None
+
+    async def _list_steps(self, injection_id: str) -> list[_Step]:
+        changes = [change for change in JOURNAL_BACKLOG.read(self._db) if change.id == injection_id]
+        sql = "SELECT state, at_wall, note FROM steps WHERE injection=? ORDER BY seq"
+        steps = [_Step(*row) for row in await self._db.fetch_rows(sql, (injection_id,))]
+        return steps + [_Step(each.state.value, each.at_wall, each.step_note) for each in changes if each.state]
 
 
-def _has_secrets(injection: Injection) -> bool:
-    """Return whether the revert plan has the server's full command line, which may contain secrets."""
-    return UNTIL_REVERTED in injection.undo
+def _find_reason(steps: list[_Step]) -> str:
+    """The step that enters the state has the reason. Later ones have the results of retries."""
+    entries = [step for previous, step in pairwise(steps) if previous.state != step.state]
+    reasons = [step.note for step in entries if step.state == InjectionState.REVERTING.value and step.note]
+    return reasons[-1] if reasons else ""
+
+
+def _apply_changes(injection: Injection, changes: list[InjectionChange]) -> Injection:
+    for change in changes:
+        if change.id == injection.id:
+            with contextlib.suppress(ConcurrentUpdateError):
+                injection = change.apply(injection)
+    return injection
 
 
 def _remove_secrets(injection: Injection) -> Injection:
     undo = {name: value for name, value in injection.undo.items() if name != UNTIL_REVERTED}
     return replace(injection, undo=undo)
-
-
-def _add_step(db: Connection, injection: Injection, note: str) -> None:
-    """Append the injection's current state to its history. The new step's `seq` is the number of earlier steps.
-
-    Retries can go on for days, so only the first and the latest of consecutive steps in one state are kept.
-    """
-    sql = "SELECT seq, state FROM steps WHERE injection=? ORDER BY seq DESC LIMIT 2"
-    latest = db.execute(sql, (injection.id,)).fetchall()
-    if [state for _, state in latest] == [injection.state.value] * 2:
-        db.execute("DELETE FROM steps WHERE injection=? AND seq=?", (injection.id, latest[0][0]))
-    db.execute(
-        "INSERT INTO steps SELECT ?, COUNT(*), ?, ?, ? FROM steps WHERE injection=?",
-        (injection.id, injection.state.value, time.time(), note, injection.id),
-    )
 
 
 def _build_row(injection: Injection) -> dict[str, Any]:

@@ -7,10 +7,11 @@ from sqlite3 import Row
 
 from msgspec import Struct
 
-from console.model.fault import InjectionEvent
+from console.model.fault import LIVE_CONDITION, InjectionEvent
 
 from .database import Database
-from .journal import LIVE_CONDITION, Journal
+from .deferred.backlog import Backlog
+from .journal import Journal
 from .leases import CONSOLE_LEASE, RUN_LEASE, find_holder
 
 EMBEDDED_PREFIX = "embedded "  # ID prefix of simulated labs that run inside a console process
@@ -25,8 +26,15 @@ class Arming(Struct, frozen=True):
     at_wall: float
 
 
+class _ArmingChange(Struct, frozen=True):
+    lab: str
+    arming: Arming
+
+
 async def read_arming(db: Database, lab: str) -> Arming:
     """Return a lab's arming state. An unknown lab is armed. Raises StorageError."""
+    if changes := [change for change in ARMING_BACKLOG.read(db) if change.lab == lab]:
+        return changes[-1].arming
     rows = await db.fetch_rows("SELECT engaged, reason, who, at_wall FROM lever WHERE lab=?", (lab,))
     if not rows:
         return Arming(disarmed=False, reason="", who="", at_wall=0.0)
@@ -35,12 +43,23 @@ async def read_arming(db: Database, lab: str) -> Arming:
 
 
 async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, actor: str) -> None:
-    """Durably disarm or arm a lab. Raises StorageError."""
-    await db.execute(
-        "INSERT INTO lever VALUES (?, ?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engaged=excluded.engaged,"
-        " reason=excluded.reason, who=excluded.who, at_wall=excluded.at_wall",
-        (lab, int(disarmed), reason, actor, time.time()),
-    )
+    """Durably disarm or arm a lab. A lock does not delay disarming. Raises StorageError."""
+    change = _ArmingChange(lab, Arming(disarmed, reason, actor, time.time()))
+    if disarmed:
+        await ARMING_BACKLOG.write(db, change)
+    else:
+        await ARMING_BACKLOG.flush(db, is_urgent=False)
+        await _write_arming(db, change, is_urgent=False)
+
+
+async def _write_arming(db: Database, change: _ArmingChange, receipt: str = "", *, is_urgent: bool = True) -> None:
+    arming = change.arming
+    row = (change.lab, int(arming.disarmed), arming.reason, arming.who, arming.at_wall)
+    sql = "REPLACE INTO lever VALUES (?, ?, ?, ?, ?)"
+    await db.transact(lambda connection: connection.execute(sql, row).rowcount, is_urgent=is_urgent, receipt=receipt)
+
+
+ARMING_BACKLOG = Backlog("arming", _ArmingChange, _write_arming, get_subject=lambda change: change.lab)
 
 
 class KnownLab(Struct, frozen=True):
@@ -51,13 +70,14 @@ class KnownLab(Struct, frozen=True):
     project: str
 
 
-async def remember_lab(db: Database, lab: str, engine_url: str, project: str) -> None:
+async def remember_lab(db: Database, lab: str, engine_url: str, project: str, *, is_urgent: bool = False) -> None:
     """Save a lab's address and project, so that other processes can reopen it. Raises StorageError."""
-    await db.execute(
+    sql = (
         "INSERT INTO labs VALUES (?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engine_url=excluded.engine_url,"
-        " project=excluded.project, seen_wall=excluded.seen_wall",
-        (lab, engine_url, project, time.time()),
+        " project=excluded.project, seen_wall=excluded.seen_wall"
     )
+    row = (lab, engine_url, project, time.time())
+    await db.transact(lambda connection: connection.execute(sql, row).rowcount, is_urgent=is_urgent)
 
 
 async def list_labs(db: Database) -> list[KnownLab]:
@@ -84,6 +104,7 @@ async def has_run_in_progress(db: Database, lab: str) -> bool:
 
 async def list_disarmed_labs(db: Database) -> list[KnownLab]:
     """Return the disarmed labs. Raises StorageError."""
+    await ARMING_BACKLOG.flush(db, is_urgent=False)
     return _parse_labs(
         await db.fetch_rows(
             "SELECT labs.lab, engine_url, project FROM labs JOIN lever USING (lab) WHERE lever.engaged = 1"

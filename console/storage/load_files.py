@@ -13,8 +13,7 @@ from pathlib import Path
 import msgspec
 
 from console.model.clients.builtin_load import BuiltinLoadState
-
-from .leases import ProcessIdentity
+from console.util.host_identity import ProcessIdentity
 
 LOAD_FOLDER = "loads"
 MAX_FILE_BYTES = 20_000

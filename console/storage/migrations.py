@@ -13,6 +13,24 @@ module that queries them. These column names mean the same in every table:
     who       the user or process that acted
 """
 
+# These hold nothing that lasts, so they are no migration, which would lock out older consoles that share the file.
+# Salvage reads only tables with row IDs, so it cannot mistake their rows for others.
+# lease_hosts: The host of a row in `leases` that has the same `expires` (leases.py).
+# receipts: The backlog entries that have been written (backlog.py).
+TRANSIENT_TABLES = (
+    """
+    CREATE TABLE IF NOT EXISTS lease_hosts (
+        lab TEXT NOT NULL,
+        name TEXT NOT NULL,
+        expires REAL NOT NULL,
+        host TEXT NOT NULL,
+        expires_wall REAL NOT NULL,
+        PRIMARY KEY (lab, name)
+    ) STRICT, WITHOUT ROWID
+    """,
+    "CREATE TABLE IF NOT EXISTS receipts (name TEXT PRIMARY KEY, at_wall REAL NOT NULL) STRICT, WITHOUT ROWID",
+)
+
 # The audit log (audit.py). `data` is JSON, and `previous` is the `hash` of the row before.
 AUDIT_TABLE = """
     CREATE TABLE audit (

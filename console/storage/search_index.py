@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager
 
 from msgspec import Struct
 
-from .transaction import hold_transaction
+from .transaction import hold_transaction, is_busy
 
 # The ranges of characters from Hebrew to the scripts of Southeast Asia, and from CJK on.
 CASELESS_RANGES = (("\u0590", "\u1cff"), ("\u2e80", "\U0010ffff"))
@@ -99,7 +99,7 @@ def prepare_indexes(connection: sqlite3.Connection) -> None:
     A full disk, a missing table or a SQLite without FTS5 is ignored, so that the rest of the database stays usable.
     """
     for indexed in list_outdated_indexes(connection):
-        with suppress(sqlite3.OperationalError):
+        with _skip_unless_locked():
             if connection.execute(f"SELECT 1 FROM {indexed.table} LIMIT 1").fetchall():  # noqa: S608 - our names
                 for object_type, name, _ in indexed.build_definitions():
                     if object_type == "TRIGGER":
@@ -111,8 +111,18 @@ def prepare_indexes(connection: sqlite3.Connection) -> None:
 def ensure_indexes(connection: sqlite3.Connection) -> None:
     """Build each outdated index in its own transaction. One that cannot be built is skipped."""
     for indexed in list_outdated_indexes(connection):
-        with suppress(sqlite3.OperationalError):
+        with _skip_unless_locked():
             _create_index(connection, indexed)
+
+
+@contextmanager
+def _skip_unless_locked() -> Iterator[None]:
+    """Ignore an index that cannot be changed. A lock is raised, or the caller would wait for it once per index."""
+    try:
+        yield
+    except sqlite3.OperationalError as error:
+        if is_busy(error):
+            raise
 
 
 def _create_index(connection: sqlite3.Connection, indexed: IndexedTable) -> None:

@@ -9,11 +9,11 @@ from msgspec import Struct
 
 from console.model.experiment import Experiment
 from console.model.fault import Injection
+from console.util.host_identity import ProcessIdentity, identify_this_process
 
 from .connection import StorageError
 from .database import Database
 from .journal import Journal
-from .leases import ProcessIdentity, identify_this_process
 
 INTERRUPTED = "INTERRUPTED"
 RUNNING = "RUNNING"

@@ -13,6 +13,7 @@ from msgspec import Struct
 from console.experiments import criteria
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.faults.revert.revert_procedure import find_worst_outcome
+from console.faults.revert.undo_choice import Trigger
 from console.model import checks
 from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.exit_codes import ExitCode
@@ -184,7 +185,8 @@ class _StepTrial(Trial):
         lab = self.harness.actor.lab
         before = await lab.wait_for("the server list").retry(lab.take_snapshot)
         ids = [injection.id for injection in self.evidence.injections]
-        reverts = await self.session.operations.revert_injections(ids, "the rehearsal repeats the revert")
+        reason = "the rehearsal repeats the revert"
+        reverts = await self.session.operations.revert_injections(ids, reason, trigger=Trigger.REHEARSAL)
         self.evidence.reverts += reverts
         self._differences = list_differences(before, await lab.take_snapshot())
         if self._differences:

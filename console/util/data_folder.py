@@ -13,6 +13,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+DATABASE_FILE = "console.db"
+BACKLOG_FOLDER = "backlog"  # see `storage/deferred/backlog.py`
 TIME_ROUNDING_S = 1.0  # granularity of file timestamps
 
 

@@ -20,7 +20,7 @@ from console.settings import get_config_path
 from console.sim.server import SimServer
 from console.storage import Database
 from console.storage.journal import Journal
-from console.storage.leases import read_boot_clock, read_boot_id
+from console.util.host_identity import read_boot_clock, read_boot_id
 
 
 async def add_foreign_fault(demo: GuidedDemo) -> int:

@@ -14,7 +14,7 @@ from console.experiments.validation import check_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.storage import Database, started_runs
-from console.storage.leases import ProcessIdentity, identify_this_process
+from console.util.host_identity import ProcessIdentity, identify_this_process
 from console.util.structs import replace
 
 from .served import build_short_experiment, serve_cluster, wait_until

@@ -12,28 +12,32 @@ from pathlib import Path
 STOP_TIMEOUT_S = 20.0
 
 
+def _open(database: Path) -> contextlib.closing[sqlite3.Connection]:
+    return contextlib.closing(sqlite3.connect(f"file:{database}?mode=ro", uri=True))
+
+
 def list_steps(database: Path, injection: str) -> list[str]:
     """Return an injection's state history in order."""
-    with sqlite3.connect(f"file:{database}?mode=ro", uri=True) as db:
+    with _open(database) as db:
         return [r[0] for r in db.execute("SELECT state FROM steps WHERE injection=? ORDER BY seq", (injection,))]
 
 
 def map_states(database: Path) -> dict[str, str]:
     """Map each injection ID to its current state."""
-    with sqlite3.connect(f"file:{database}?mode=ro", uri=True) as db:
+    with _open(database) as db:
         return dict(db.execute("SELECT id, state FROM injections"))
 
 
 def read_revert_reason(database: Path, injection: str) -> str:
     """Return the revert reason recorded in the injection's note."""
-    with sqlite3.connect(f"file:{database}?mode=ro", uri=True) as db:
+    with _open(database) as db:
         (note,) = db.execute("SELECT note FROM injections WHERE id=?", (injection,)).fetchone()
     return str(note).partition("; reason: ")[2]
 
 
 def find_watchdog(database: Path) -> int | None:
     """Return the PID of this database's watchdog, or None if it is not running."""
-    with contextlib.suppress(sqlite3.Error), sqlite3.connect(f"file:{database}?mode=ro", uri=True) as db:
+    with contextlib.suppress(sqlite3.Error), _open(database) as db:
         for (pid,) in db.execute("SELECT pid FROM leases WHERE name='watchdog'"):
             if str(database).encode() in _read_command_line(pid):
                 return int(pid)
@@ -41,9 +45,15 @@ def find_watchdog(database: Path) -> int | None:
 
 
 def kill_watchdog(database: Path, number: int = signal.SIGKILL) -> bool:
-    """Signal the watchdog instead of waiting several seconds for it to exit. Return False if there is none."""
+    """Signal the watchdog instead of waiting several seconds for it to exit. Return False if there is none.
+
+    SIGKILL also ends the shell that would restart it, as a power loss does.
+    """
     pid = find_watchdog(database)
-    if pid is not None:
+    if pid is not None and number == signal.SIGKILL:
+        assert os.getpgid(pid) != os.getpgrp()
+        os.killpg(os.getpgid(pid), number)
+    elif pid is not None:
         os.kill(pid, number)
     return pid is not None
 
@@ -64,7 +74,7 @@ async def stop_watchdog(database: Path) -> None:
                 while _read_command_line(pid):  # noqa: ASYNC110 - it is not our child, so it cannot be awaited
                     await asyncio.sleep(0.02)
         except TimeoutError:
-            os.kill(pid, signal.SIGKILL)
+            kill_watchdog(database)
 
 
 def _read_command_line(pid: int) -> bytes:

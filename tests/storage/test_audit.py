@@ -19,8 +19,9 @@ from console.storage import Database, StorageError
 from console.storage.audit_log import audit, audit_anchor
 from console.storage.audit_log.audit_anchor import ANCHORS_FILE, GENESIS_HASH, HEAD_FILE, KEY_FILE
 from console.storage.backup import back_up
-from console.storage.database import DATABASE_FILE, open_database
+from console.storage.database import open_database
 from console.util.correlation import use_correlation_id
+from console.util.data_folder import DATABASE_FILE
 
 ROW_COUNT = 12
 

@@ -75,7 +75,9 @@ async def test_export_has_all_tables_and_no_secret(tmp_path: Path) -> None:
 
     tables = {row["name"] for row in await db.fetch_rows("SELECT name FROM sqlite_master WHERE type = 'table'")}
     tables = {t for t in tables if not t.startswith("search_")}  # rebuilt from the other tables
-    assert tables - set(EXPORTED_TABLES) == {"leases"}, "a new table is either exported or left out on purpose"
+    assert tables - set(EXPORTED_TABLES) == {"leases", "lease_hosts", "receipts"}, (
+        "a new table is either exported or left out on purpose"
+    )
     await db.close()
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 import sqlite3
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -17,10 +18,10 @@ from console.model.fault import InjectionEvent
 from console.storage import Database
 from console.storage.audit_log import audit
 from console.storage.connection import open_copy
-from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import remember_lab, set_disarmed
 from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
+from console.util.data_folder import DATABASE_FILE
 
 from .builders import build_injection, export_tables
 
@@ -237,3 +238,35 @@ def test_live_copy_of_a_row_wins(tmp_path: Path, states: tuple[str, str]) -> Non
     connection.close()
 
     assert stored_states == ["verified"]
+
+
+async def erase_table(folder: Path, table: str) -> None:
+    image = await create_journal(folder)
+    with closing(sqlite3.connect(folder / DATABASE_FILE)) as db:
+        (page,) = db.execute("SELECT rootpage FROM sqlite_schema WHERE name=?", (table,)).fetchone()
+    image[(page - 1) * PAGE_SIZE : page * PAGE_SIZE] = bytes(PAGE_SIZE)
+    (folder / DATABASE_FILE).write_bytes(image)
+
+
+@pytest.mark.parametrize("table", ["injections", "injections_by_lab", "labs", "lever", "leases"])
+async def test_open_without_the_full_check_repairs_what_a_revert_reads(tmp_path: Path, table: str) -> None:
+    await erase_table(tmp_path, table)
+    db = await Database.open_in(tmp_path, checks_all=False)
+    assert len(await list_unacknowledged_damages(db)) == 1
+    assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT
+    await db.close()
+
+
+async def test_damage_that_a_revert_meets_is_repaired_by_the_next_open_and_loses_no_result(tmp_path: Path) -> None:
+    await erase_table(tmp_path, "steps")
+    db = await Database.open_in(tmp_path, checks_all=False)
+    assert await list_unacknowledged_damages(db) == []
+    journal = Journal(db, "lab/1")
+    await journal.transition(await journal.get("large"), InjectionEvent.RECOVERED)
+    await db.close()
+
+    db = await Database.open_in(tmp_path, checks_all=False)
+    assert len(await list_unacknowledged_damages(db)) == 1
+    assert len(await Journal(db, "lab/1").list_live()) == LIVE_COUNT - 1
+    assert not db.is_suspect
+    await db.close()

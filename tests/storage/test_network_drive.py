@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 
 from console.storage import connection
-from console.storage.database import DATABASE_FILE, Database
+from console.storage.database import Database
 from console.storage.folder import find_network_type
+from console.util.data_folder import DATABASE_FILE
 
 MOUNTS = """\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw

@@ -18,9 +18,10 @@ from console.session.history.text_search import TextSearch
 from console.storage import Database, StorageError, tickets, watch_news
 from console.storage.advice import add_advice
 from console.storage.audit_log import audit
-from console.storage.database import DATABASE_FILE, open_database
+from console.storage.database import open_database
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.search import search_texts
+from console.util.data_folder import DATABASE_FILE
 from console.util.structs import replace
 
 from .builders import EXIT_SIGHTING

@@ -21,7 +21,8 @@ import pytest
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit
-from console.storage.journal import ConcurrentUpdateError, Journal
+from console.storage.deferred.injection_change import ConcurrentUpdateError
+from console.storage.journal import Journal
 from console.storage.labs import (
     EMBEDDED_PREFIX,
     close_ended_simulations,
@@ -30,16 +31,10 @@ from console.storage.labs import (
     remember_lab,
     set_disarmed,
 )
-from console.storage.leases import (
-    CONSOLE_LEASE,
-    acquire_lease,
-    find_holder,
-    read_boot_clock,
-    read_boot_id,
-    release_lease,
-)
+from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.watch_log import list_minutes
+from console.util.host_identity import read_boot_clock, read_boot_id
 from console.util.structs import replace
 from tests.faults.journal_file import list_steps
 

@@ -14,6 +14,7 @@ import pytest
 
 from console.storage import Database, StorageError, connection
 from console.storage import database as opening
+from console.storage.deferred.backlogs import flush_backlogs, has_backlog
 from console.storage.journal import Journal, list_unacknowledged_damages
 from tests.conftest import SmallDisk
 
@@ -129,14 +130,14 @@ async def test_revert_result_is_kept_until_it_can_be_written(small_disk: SmallDi
     journal = Journal(db, "lab/1")
     (live,) = await journal.list_live()
     with pytest.raises(StorageError, match="the disk is full"):
-        await journal.end(live, InjectionEvent.RECOVERED, "put back")
+        await journal.transition(live, InjectionEvent.RECOVERED, "put back")
     assert await journal.list_live() == []
-    assert journal.has_pending_writes is True
+    assert has_backlog(db)
 
     small_disk.free()
     assert await db.attach()
 
-    await journal.write_pending()
-    assert not journal.has_pending_writes
+    await flush_backlogs(db)
+    assert not has_backlog(db)
     assert await Journal(db, "lab/1").list_live() == []  # A new Journal knows only what is stored.
     await db.close()

@@ -56,6 +56,7 @@ from console.model.injections.refusal_code import RefusalCode
 from console.model.platform import OpenError, PlatformError
 from console.session.options import Options
 from console.util.own_process import pause_garbage_collection
+from console.util.structs import replace
 
 from .completion import KIND, TARGET
 
@@ -176,6 +177,7 @@ def inject(
         reverts_own_only=True,
         detaches_if_locked=True,
     )
+    options = replace(options, checks_database=False)
     configured = map(parse_condition, options.settings.safety.abort_if)
     needs_monitor = any(each.needs_monitoring for each in configured) and not (should_watch or dry_run)
     if needs_monitor and not abort_monitor.is_monitor():

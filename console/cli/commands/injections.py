@@ -19,7 +19,7 @@ from console.cli.common import (
 )
 from console.cli.options.option_groups import Callback, ClusterArgs
 from console.cli.output.standard_streams import set_exit_code
-from console.cli.output.unattended import warn_about_unattended
+from console.cli.output.unattended import replace_lost_watchdogs
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert
 from console.model.labs.lab_check import NOTHING_OWN, ForeignFault, LabCheck
@@ -130,7 +130,7 @@ def revert(injection: str | None, keep_armed: bool, forget: bool, as_json: bool,
     elif is_missing:
         message = f"no active injection {injection!r}; see `chaos-console injections --all`"
         raise CommandError("; ".join((message, *check.errors)), set_exit_code(ExitCode.USAGE))
-    return set_exit_code(ExitCode.ROLLBACK) if warn_about_unattended() and not code else code
+    return set_exit_code(ExitCode.ROLLBACK) if replace_lost_watchdogs() and not code else code
 
 
 def _check_labs(report: RevertReport, injection: str | None, forget: bool, cluster_args: ClusterArgs) -> LabCheck:
@@ -199,6 +199,8 @@ def _print_warnings(report: RevertReport, check: LabCheck) -> None:
     for project in report.disarmed:
         remedy = "run `chaos-console arm REASON` to allow faults again; `revert --keep-armed` avoids disarming"
         click.echo(f"{clean_line(project)} is now disarmed: {remedy}", err=True)
+    if report.is_record_deferred:
+        click.echo("another process has locked the database; the results are saved, and will be added to it", err=True)
     problems = [*report.failed, *report.unreachable, *report.write_errors, *report.damages, *check.errors, *check.notes]
     problems += [f"failed to check for leftovers in {lab}" for lab in report.unchecked]
     for problem in problems:
@@ -248,7 +250,7 @@ def _revert_to_data(result: Revert) -> dict[str, Any]:
 def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """List all users' active injections in all known labs.
 
-    The cluster options select only where to look for other users' faults. Exit 4 if one of yours is overdue and has
+    The cluster options select only where to look for other users' faults. Exit 4 if one of yours is overdue and had
     no watchdog.
     """
     from console.session.crash_recovery.offline_revert import RevertReport, list_injections, read_damage_warnings
@@ -269,7 +271,7 @@ def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> in
         click.echo("no active faults in this data directory" if warnings else "no active faults")
     for warning in warnings:
         click.echo(f"chaos-console: {clean_line(warning)}", err=True)
-    if warn_about_unattended():
+    if replace_lost_watchdogs():
         return ExitCode.ROLLBACK
     return ExitCode.CHECK_FAILED if damages else ExitCode.OK
 
@@ -291,4 +293,4 @@ def arm(reason: str, project: str | None) -> int:
     if isinstance(messages, Refusal):
         raise CommandError(messages.reason, ExitCode.USAGE)
     click.echo("\n".join(messages) if messages else "no lab is disarmed")
-    return ExitCode.ROLLBACK if warn_about_unattended() else ExitCode.OK
+    return ExitCode.ROLLBACK if replace_lost_watchdogs() else ExitCode.OK

@@ -21,7 +21,7 @@ from console.cli.observation import (
     wait_until_observed,
 )
 from console.cli.options.option_groups import ClusterArgs
-from console.cli.output.unattended import warn_about_unattended
+from console.cli.output.unattended import replace_lost_watchdogs
 from console.cli.output.wrapped_text import wrap_text
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
@@ -109,7 +109,7 @@ def status(
     if retry_login:
         options = replace(options, should_retry_login=True)
         run_async(_audit_login_retry(options))
-    has_overdue_fault = not options.sim and warn_about_unattended()  # first, because the session takes it over
+    has_overdue_fault = replace_lost_watchdogs() and not options.sim  # first, because the session takes it over
     view, complete = run_async(_observe_cluster(options, least_s, seconds, workload))
     check_answered(view)
     if as_json:

@@ -1,45 +1,53 @@
-"""Warns about faults that no process will revert, because their watchdog has died."""
+"""Gives every fault a watchdog again, whichever command runs next, and reports it."""
 
 from __future__ import annotations
 
+import os
+import sqlite3
+from contextlib import closing, suppress
+from pathlib import Path
+
 import click
 
-from console.cli.common import run_async
-from console.faults.revert.next_step import Step, find_next_step
-from console.model.fault import DETACHED_OWNER, Injection
+from console.model.fault import LIVE_CONDITION
 from console.settings import get_state_dir
-from console.storage import StorageError
-from console.storage.database import DATABASE_FILE, open_database
-from console.storage.journal import Journal
-from console.storage.labs import EMBEDDED_PREFIX, list_labs_with_live
-from console.storage.leases import CONSOLE_LEASE, find_holder, has_watchdog, read_boot_clock, read_boot_id
+from console.util.data_folder import BACKLOG_FOLDER, DATABASE_FILE
 from console.util.safe_output import clean_line
 
 
-def warn_about_unattended() -> bool:
-    """Print a warning for each fault that has neither a watchdog nor its console. Return whether one is overdue."""
+def replace_lost_watchdogs() -> bool:
+    """Start a watchdog for each fault that has neither one nor its console. Return whether such a fault is overdue."""
+    if not _may_have_work(get_state_dir()):
+        return False
+    from console.cli.common import run_async
+    from console.session.crash_recovery.unattended import attend_faults
+    from console.storage import StorageError
+
     try:
-        injections = run_async(_list_unattended()) if (get_state_dir() / DATABASE_FILE).exists() else []
+        faults = run_async(attend_faults())
     except StorageError:  # Each command reports an unreadable journal in its own way.
         return False
-    has_overdue = False
-    for injection in injections:
-        has_owner = injection.owner == DETACHED_OWNER
-        step, _ = find_next_step(injection, boot=read_boot_id(), now=read_boot_clock(), has_owner=has_owner)
-        is_overdue = step not in (Step.WAIT, Step.CHECK_EFFECT)
-        has_overdue |= is_overdue
-        problem = "is overdue, and has no watchdog" if is_overdue else "has no watchdog to revert it when it expires"
-        message = f"{injection.kind} on {injection.component} {problem}; run `chaos-console revert {injection.id}`"
+    for fault in faults:
+        injection = fault.injection
+        subject = f"{injection.kind} on {injection.component}{' is overdue, and' if fault.is_overdue else ''}"
+        if fault.error:
+            message = f"{subject} has no watchdog ({fault.error}); run `chaos-console revert {injection.id}`"
+        else:
+            message = f"{subject} had no watchdog, so a new one was started"
         click.echo(f"chaos-console: {clean_line(message, 600)}", err=True)
-    return has_overdue
+    return any(fault.is_overdue for fault in faults)
 
 
-async def _list_unattended() -> list[Injection]:
-    injections = []
-    async with open_database(get_state_dir()) as db:
-        for lab in await list_labs_with_live(db):
-            if not lab.id.startswith(EMBEDDED_PREFIX) and not await has_watchdog(db, lab.id):
-                console = await find_holder(db, lab.id, CONSOLE_LEASE)
-                if console is None or not console.on_duty:  # A running console starts a new watchdog.
-                    injections += await Journal(db, lab.id).list_live()
-    return injections
+def _may_have_work(home: Path) -> bool:
+    """Return False if nothing is unfinished. Every command asks this, so it imports none of the storage code."""
+    path = home / DATABASE_FILE
+    if not os.path.isfile(path) or os.path.islink(path):
+        return False
+    with suppress(OSError):
+        if os.listdir(home / BACKLOG_FOLDER):
+            return True
+    try:
+        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", timeout=0, uri=True)) as db:
+            return bool(db.execute(f"SELECT 1 FROM injections WHERE {LIVE_CONDITION} LIMIT 1").fetchall())  # noqa: S608
+    except sqlite3.Error:
+        return True

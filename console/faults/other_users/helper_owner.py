@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from console.storage.folder import is_in_use
-from console.storage.leases import is_process_running, read_boot_id
+from console.util.host_identity import is_process_running, read_boot_id
 
 OWNER_LABEL = "chaos-console.owner"  # the fields of `_Owner`, separated by spaces
 EXPIRY_LABEL = "chaos-console.expires"  # Unix time in seconds after which the helper may be removed

@@ -14,21 +14,17 @@ from console.faults.cross_platform.builtin_load import find_kind
 from console.faults.lab import Lab, read_loop_time
 from console.faults.registry import Registry
 from console.model.fault import DETACHED_OWNER, ENDED_EARLY, LATE_CALL, Injection, InjectionState, Revert
+from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit import AuditTrail
-from console.storage.leases import (
-    CONSOLE_LEASE,
-    acquire_lease,
-    find_holder,
-    read_boot_clock,
-    read_boot_id,
-    release_lease,
-)
+from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 from console.util.structs import replace
 
-from . import own_markers, revert_procedure
-from .next_step import PERIOD_S, Step, choose_period, find_next_step
+from . import own_markers, revert_procedure, undo_facts
+from .moment import read_moment
+from .next_step import Step, choose_period, find_next_step
 from .revert_procedure import Progress, RevertPace, UndoneListener
+from .undo_choice import PERIOD_S, Choice, Facts, Trigger, choose_undo
 
 LEASE_S = 10.0  # A suspended process loses its work to another one after this time.
 APPLY_GRACE_S = 6.0  # how long a revert waits for an injection that is still being applied
@@ -109,15 +105,14 @@ class RevertLoop:
                 owners.update(i.owner for i in injections)
         needs = []
         for injection in injections:
-            is_own = injection.owner == self._owner
-            now = read_boot_clock() - (0.0 if is_own else PERIOD_S)
-            step, reason = find_next_step(injection, boot=read_boot_id(), now=now, has_owner=injection.owner in owners)
+            facts = Facts(is_own=injection.owner == self._owner, has_owner=injection.owner in owners)
+            step, reason = find_next_step(injection, read_moment(), facts)
             is_abandoned = step is not Step.WATCH and injection.id in self._tried_ids - busy_ids and self._db.is_deleted
             if is_abandoned and not self._has_abandoned:
                 self._has_abandoned = True
                 self._lab.report_wait("the data directory was deleted, so reverts are no longer retried")
             if step is not None and not is_abandoned:
-                needs.append((injection, Step.WAIT if step is Step.CHECK_EFFECT and not is_own else step, reason))
+                needs.append((injection, step, reason))
         return needs
 
     def _choose_period(self, injection: Injection, step: Step, repeated_s: float) -> float:
@@ -136,16 +131,23 @@ class RevertLoop:
                 await self.revert_due([injection.id], f"{ENDED_EARLY}: {cause}")
             elif injection.id not in self._confirmed_ids and await own_markers.confirm(lab, injection):
                 self._confirmed_ids.add(injection.id)
-        elif await self._claim(injection):
+        elif await self._can_reach(injection) and await self._claim(injection):
             self._tried_ids.add(injection.id)
             is_healthy = step is not Step.RETRY and await revert_procedure.is_healthy(lab, injection, self.pace)
-            is_due = step is Step.RETRY or is_healthy or await revert_procedure.can_undo_again(lab, injection)
+            is_due = step is Step.RETRY or is_healthy or await undo_facts.has_nothing_to_start(lab, injection)
             if not await self._is_unchanged(injection):
                 return
             if step is Step.WATCH and not is_healthy:
                 await self.revert_due([injection.id], LATE_CALL)
             elif step is not Step.WATCH and is_due:
-                await self.revert([injection.id], "", on_undone=None if injection.state.undone else self.on_undone)
+                on_undone = None if injection.state.undone else self.on_undone
+                await self.revert([injection.id], "", on_undone=on_undone, trigger=Trigger.RETRY)
+
+    async def _can_reach(self, injection: Injection) -> bool:
+        """A process that cannot revert a fault must not take its lease away from one that can."""
+        with contextlib.suppress(PlatformError):
+            return await undo_facts.is_same_lab(self._lab, injection)
+        return False
 
     async def _is_unchanged(self, injection: Injection) -> bool:
         with contextlib.suppress(StorageError):
@@ -154,19 +156,24 @@ class RevertLoop:
         return True
 
     async def revert(
-        self, ids: Sequence[str], reason: str, progress: Progress | None = None, on_undone: UndoneListener | None = None
+        self,
+        ids: Sequence[str],
+        reason: str,
+        progress: Progress | None = None,
+        on_undone: UndoneListener | None = None,
+        *,
+        trigger: Trigger = Trigger.REQUEST,
     ) -> tuple[Revert, ...]:
         """Request reverts, and return the results of one parallel attempt. A running attempt is not repeated.
 
-        Args:
-            reason: Empty for a retry, which is reported only if it changes the injection's state.
+        A retry is reported only if it changes the injection's state.
         """
         reverts = self._registry.reverts
 
         async def revert_shared(injection_id: str) -> Revert:
             task = reverts.get(injection_id)
             if task is None:
-                task = asyncio.create_task(self._attempt(self._registry[injection_id], reason, on_undone))
+                task = asyncio.create_task(self._attempt(self._registry[injection_id], reason, trigger, on_undone))
                 reverts[injection_id] = task
                 task.add_done_callback(lambda _: reverts.pop(injection_id, None))
             result = await asyncio.shield(task)
@@ -176,8 +183,18 @@ class RevertLoop:
 
         return tuple(await asyncio.gather(*(revert_shared(i) for i in ids if i in self._registry)))
 
-    async def _attempt(self, injection: Injection, reason: str, on_undone: UndoneListener | None) -> Revert:
+    def list_to_revert(self, trigger: Trigger) -> list[Injection]:
+        """Return the injections that a revert of everything includes."""
+        now = read_moment()
+        return [each for each in self._registry.live if choose_undo(each, trigger, now) is not Choice.LEAVE]
+
+    async def _attempt(
+        self, injection: Injection, reason: str, trigger: Trigger, on_undone: UndoneListener | None
+    ) -> Revert:
         registry = self._registry
+        if choose_undo(injection, trigger, read_moment()) is Choice.LEAVE:  # Nothing changes, so nothing is recorded.
+            return await revert_procedure.revert_one(self._lab, registry.journal, injection, reason, trigger=trigger)
+        is_retry = trigger is Trigger.RETRY
         self._tried_ids.add(injection.id)
         call = registry.calls.get(injection.id)
         if call is not None:
@@ -187,23 +204,23 @@ class RevertLoop:
             injection = replace(injection, pending_until_boot=0.0) if has_answered(call) else injection
             if not call.done():
                 self._start([f"call of {injection.id}"], self._await_answer(call, injection))
-        if reason:
+        if not is_retry:
             registry.put(replace(registry[injection.id], state=InjectionState.REVERTING))
         pace = replace(self.pace, poll_s=self.pace.poll_s * max(1.0, len(registry.reverts) / FULL_PACE_REVERTS))
         renewal = asyncio.create_task(self._keep_claim(injection))
         try:
             result = await revert_procedure.revert_one(
-                self._lab, registry.journal, injection, reason, on_undone=on_undone, pace=pace
+                self._lab, registry.journal, injection, reason, trigger=trigger, on_undone=on_undone, pace=pace
             )
         finally:
             renewal.cancel()
         after = await registry.read_result(injection)
         has_changed = after.state is not injection.state and not (after.state.undone and injection.state.undone)
-        if reason or has_changed:
+        if has_changed or not is_retry:
             row = {"lab": self._lab.id, "id": injection.id, "kind": injection.kind, "reason": result.reason}
             await self._audit.append("revert", {**row, "outcome": result.outcome, "detail": result.detail})
             LOG.info("%s on %s (%s): %s", injection.id, injection.component, result.reason, result.outcome.value)
-        if has_changed and not reason:
+        if has_changed and is_retry:
             self.on_retried(result)
         if not after.state.live:
             with contextlib.suppress(StorageError):
@@ -216,12 +233,13 @@ class RevertLoop:
         self._registry.calls.pop(injection.id, None)
         if has_answered(call) and injection.id in self._registry:
             self._registry.put(replace(self._registry[injection.id], pending_until_boot=0.0))
-            await self.revert([injection.id], "")
+            await self.revert([injection.id], "", trigger=Trigger.RETRY)
 
     async def _claim(self, injection: Injection) -> bool:
         """Take or renew the lease on a revert. Returns False only if another process holds it."""
         with contextlib.suppress(StorageError):
-            return await acquire_lease(self._db, self._lab.id, f"revert {injection.id}", self._holder, LEASE_S) is None
+            name = f"revert {injection.id}"
+            return await acquire_lease(self._db, self._lab.id, name, self._holder, LEASE_S, is_urgent=True) is None
         return True
 
     async def _keep_claim(self, injection: Injection) -> None:

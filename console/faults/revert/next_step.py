@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from console.model.fault import CONSOLE_EXITED, DURATION_OVER, HOST_REBOOTED, Injection, InjectionState
+from console.model.fault import Injection, InjectionState
 from console.model.fault_types import FAULTS
 
-PERIOD_S = 3.0  # between the steps of one injection; also the owner's head start on an expired fault
+from .moment import Moment
+from .undo_choice import PERIOD_S, Choice, Facts, Trigger, choose_undo, find_end_reason
+
 STUCK_PERIOD_S = 10.0
 SLOW_PERIOD_S = 30.0
 SLOW_AFTER_S = 3600.0
 
 
 class Step(Enum):
-    WAIT = auto()  # The fault is being applied.
+    WAIT = auto()  # The fault is being applied, or another process looks after it.
     CHECK_EFFECT = auto()  # Revert the fault if it has ended early.
     REVERT = auto()
     RETRY = auto()  # Repeat a revert that was requested, but is not verified.
@@ -23,30 +25,21 @@ class Step(Enum):
     DELETE_MARKER = auto()
 
 
-def find_next_step(injection: Injection, *, boot: str, now: float, has_owner: bool) -> tuple[Step | None, str]:
-    """Return the step that an injection needs, or None if there is nothing to do. REVERT comes with its reason.
-
-    Args:
-        boot: The current boot ID.
-        now: The boot clock.
-        has_owner: Whether the fault is detached, or its console is still running.
-    """
+def find_next_step(injection: Injection, now: Moment, facts: Facts) -> tuple[Step | None, str]:
+    """Return the step that an injection needs, or None if there is nothing to do. REVERT comes with its reason."""
     if not injection.state.live:
         return Step.DELETE_MARKER if injection.pending_until_boot else None, ""
     match injection.state:
         case InjectionState.REVERTING:
             return Step.RETRY, ""
         case InjectionState.WATCHED:
-            return Step.WATCH if injection.get_pending_seconds(boot, now) else Step.RETRY, ""
+            return Step.WATCH if now.get_pending_seconds(injection) else Step.RETRY, ""
         case InjectionState.PARTIAL | InjectionState.FAILED:
             return _choose_stuck_step(injection), ""
-    if injection.boot != boot:
-        return Step.REVERT, HOST_REBOOTED
-    if now >= injection.expires_boot:
-        return Step.REVERT, DURATION_OVER
-    if not has_owner:
-        return Step.REVERT, CONSOLE_EXITED
-    return Step.CHECK_EFFECT if injection.state is InjectionState.VERIFIED else Step.WAIT, ""
+    if choose_undo(injection, Trigger.POLL, now, facts) is not Choice.LEAVE:
+        return Step.REVERT, find_end_reason(injection, now, facts)
+    is_checked = injection.state is InjectionState.VERIFIED and facts.is_own and not now.is_elsewhere(injection)
+    return Step.CHECK_EFFECT if is_checked else Step.WAIT, ""
 
 
 def _choose_stuck_step(injection: Injection) -> Step | None:

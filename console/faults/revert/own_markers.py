@@ -13,7 +13,8 @@ from console.model.fault import Injection
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.journal import Journal
-from console.storage.leases import read_boot_clock, read_boot_id
+
+from .moment import read_moment
 
 MAX_RELEASE_S = 86400.0  # after the expiry; the lab may be gone for good, and no command lists an ended fault
 LOG = logging.getLogger(__name__)
@@ -43,14 +44,15 @@ async def finish_release(lab: Lab, journal: Journal, injection: Injection) -> No
     A delayed write can restore it until `pending_until_boot`. While the platform is unreachable, that deadline moves.
     If only PD is unavailable, the attempts end a while after it, because this host may never reach PD.
     """
-    until = injection.pending_until_boot if injection.boot == read_boot_id() else 0.0
-    if await release_markers(lab, [injection.id]):
-        is_final = read_boot_clock() >= until
-    elif await _is_reachable(lab):
-        is_final = read_boot_clock() >= until + MAX_PENDING_CALL_S
+    until = 0.0 if read_moment().has_rebooted(injection) else injection.pending_until_boot
+    is_released = await release_markers(lab, [injection.id])
+    is_reachable = is_released or await _is_reachable(lab)
+    now = read_moment().read_clock(injection)
+    if is_reachable:
+        is_final = now >= until + (0.0 if is_released else MAX_PENDING_CALL_S)
     else:
-        is_final = read_boot_clock() >= (injection.expires_boot if until else 0.0) + MAX_RELEASE_S
-        until = read_boot_clock() + MAX_PENDING_CALL_S
+        is_final = now >= (injection.expires_boot if until else 0.0) + MAX_RELEASE_S
+        until = now + MAX_PENDING_CALL_S
     if is_final or until > injection.pending_until_boot:
         try:
             await journal.set_pending(injection.id, 0.0 if is_final else until)

@@ -18,11 +18,17 @@ from console.faults.pd.down_time import DOWN_TIME
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import ConcurrentUpdateError, InjectionChanges, Journal
-from console.storage.leases import read_boot_clock, read_boot_id
+from console.storage.deferred.injection_change import ConcurrentUpdateError
+from console.storage.journal import InjectionChanges, Journal
 from console.util.structs import replace
 
+from .moment import read_moment
+from .undo_choice import Choice, Trigger, choose_undo
+from .undo_facts import is_same_lab
+
 UNDO_ACCEPTED = "the platform accepted the undo"  # Any passed check in the journal implies this one.
+FORGOTTEN_DETAIL = "it was forgotten, so it may still be active"
+_REASON_MARK = "; reason: "
 _OUTCOME_BY_EVENT = {  # outcomes of the events that leave a revert incomplete
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
     InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
@@ -33,14 +39,14 @@ _OUTCOME_BY_EVENT = {  # outcomes of the events that leave a revert incomplete
 
 def extend_pending(injection: Injection) -> InjectionChanges:
     """Restart the wait for an unanswered call. A cut link may have held it so far, and TCP delivers it afterward."""
-    if not injection.pending_until_boot or injection.boot != read_boot_id():
+    now = read_moment()
+    if not injection.pending_until_boot or now.has_rebooted(injection):
         return {}
-    return {"pending_until_boot": max(injection.pending_until_boot, read_boot_clock() + MAX_PENDING_CALL_S)}
+    return {"pending_until_boot": max(injection.pending_until_boot, now.read_clock(injection) + MAX_PENDING_CALL_S)}
 
 
 def get_pending_seconds(injection: Injection) -> float:
-    """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
-    return injection.get_pending_seconds(read_boot_id(), read_boot_clock())
+    return read_moment().get_pending_seconds(injection)
 
 
 def _describe_risk(remaining_s: float) -> str:
@@ -58,15 +64,15 @@ def _has_grace_period(injection: Injection) -> bool:
 class ResultRecorder:
     """Writes the start and result of one revert to the journal, and builds the `Revert` for the caller."""
 
-    def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
+    def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str, trigger: Trigger) -> None:
         self.lab = lab
+        self.trigger = trigger
         self.injection = injection  # as last read from or written to the journal
         self.undo = read_undo(injection)  # one copy, because an undo can add evidence for the verification
         self._journal = journal
         self._reason = reason
         self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
         self._began = read_loop_time()
-        self.is_retry = False
         self.is_undone = False  # The platform has accepted the undo.
         if not injection.state.live:  # Only its marker was pending.
             self.injection = replace(injection, pending_until_boot=0.0)
@@ -75,8 +81,9 @@ class ResultRecorder:
         self._was_call_pending = get_pending_seconds(self.injection) > 0
 
     @property
-    def skips_undo(self) -> bool:
-        return self.is_retry and self.injection.is_undo_accepted and not self.injection.state.undone
+    def _is_stuck_retry(self) -> bool:
+        """A retry leaves a stuck injection stuck until it succeeds."""
+        return self.trigger is Trigger.RETRY and self.injection.state.stuck
 
     async def reload_injection(self) -> Injection:
         """Read the injection from the journal again, and return it. Raises StorageError."""
@@ -94,11 +101,12 @@ class ResultRecorder:
 
     async def record_start(self) -> None:
         """Write the start of the revert to the journal. Raises ConcurrentUpdateError."""
-        if self.is_retry and self.injection.state.stuck:
+        if self._is_stuck_retry:
             return
         # An empty note keeps the stored one, which says why the last attempt failed.
         note = "" if self.injection.state is InjectionState.REVERTING else self._reason
-        verified = self.injection.verified if self.skips_undo else ()
+        is_undone = choose_undo(self.injection, self.trigger, read_moment()) is Choice.VERIFY
+        verified = (self.injection.verified or (UNDO_ACCEPTED,)) if is_undone else ()
         try:
             self.injection = await self._journal.transition(
                 self.injection, InjectionEvent.REVERT_BEGAN, note, verified=verified
@@ -136,15 +144,16 @@ class ResultRecorder:
             if is_complete and _has_grace_period(self.injection):
                 outcome = Outcome.PARTIAL  # A server looks healthy during most of a graceful shutdown.
 
-        journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
-        if self.is_retry and self.injection.state.stuck and not is_final:
+        journal_note = f"{detail}{_REASON_MARK}{self._reason}" if self._reason else detail
+        if self._is_stuck_retry and not is_final:
             return self.build_result(outcome, detail, verified_checks)
         pending_until = self.injection.pending_until_boot
         stored_checks = verified_checks or ((UNDO_ACCEPTED,) if self.is_undone and journal_event.after.live else ())
         if not journal_event.after.live:  # The marker goes first, so that a crash cannot leave it behind.
-            pending_until = 0.0 if await release_markers(self.lab, [self.injection.id]) else read_boot_clock()
+            is_released = await release_markers(self.lab, [self.injection.id])
+            pending_until = 0.0 if is_released else read_moment().read_clock(self.injection)
         try:
-            await self._journal.end(
+            await self._journal.transition(
                 self.injection, journal_event, journal_note, verified=stored_checks, pending_until_boot=pending_until
             )
         except ConcurrentUpdateError:
@@ -155,6 +164,13 @@ class ResultRecorder:
 
     def extend_pending_call(self) -> None:
         self.injection = replace(self.injection, **extend_pending(self.injection))
+
+    def build_stored_result(self) -> Revert:
+        """Return the result with which the injection has ended."""
+        if self.injection.state is InjectionState.FORGOTTEN:
+            return self.build_result(Outcome.FAILED, FORGOTTEN_DETAIL)
+        detail = self.injection.note.removesuffix(f"{_REASON_MARK}{self._reason}")
+        return self.build_result(Outcome.COMPLETE, detail, self.injection.verified)
 
     def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         injection = self.injection
@@ -185,6 +201,7 @@ async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool
     if is_stored_elsewhere and not with_data:
         return False
     try:
-        return await lab.at_host(injection.host).inspect_instance(instance) is None
+        is_missing = await lab.at_host(injection.host).inspect_instance(instance) is None
+        return is_missing and await is_same_lab(lab, injection)
     except PlatformError:
         return False

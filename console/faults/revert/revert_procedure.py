@@ -38,7 +38,6 @@ from console.faults.kind import (
     read_undo,
 )
 from console.faults.lab import Lab, read_loop_time
-from console.faults.other_users.marker_evidence import is_up
 from console.faults.other_users.markers import release_markers
 from console.faults.pd.admin import build_identity, expect_cluster
 from console.faults.pd.down_time import restore_down_time, verify_down_time
@@ -47,14 +46,17 @@ from console.faults.scratch.record import lock_lab
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import ConcurrentUpdateError, InjectionChanges, Journal
-from console.storage.leases import read_boot_clock
+from console.storage.deferred.injection_change import ConcurrentUpdateError
+from console.storage.journal import InjectionChanges, Journal
 from console.tikv.cluster_identity import ClusterReplacedError
+from console.util.host_identity import get_host_name
 from console.util.revert_priority import prioritize_revert
 from console.util.structs import replace
 
-from .next_step import PERIOD_S
-from .result_recorder import ResultRecorder, extend_pending, get_pending_seconds, is_instance_removed
+from .moment import read_moment
+from .result_recorder import FORGOTTEN_DETAIL, ResultRecorder, extend_pending, get_pending_seconds, is_instance_removed
+from .undo_choice import PERIOD_S, Choice, Facts, Trigger, choose_undo
+from .undo_facts import read_facts
 
 MAX_ATTEMPTS = 3  # for a revert that fails with a non-retryable error
 MAX_PAUSE_S = 2.0
@@ -62,7 +64,6 @@ UNDO_TIMEOUT_S = 25.0  # deadline for reverting one injection, including all ret
 VERIFY_TIMEOUT_S = 40.0  # a store's first heartbeat can take 10s, and PD's state update slightly longer
 STABLE_S = 2.0  # how long a target must stay healthy; a target that starts and crashes again is PARTIAL
 NOT_BEGUN_REASON = "it never started, so nothing was changed"
-FORGOTTEN_DETAIL = "it was forgotten, so it may still be active"
 REVERTED_ELSEWHERE = "another process reverted it"
 Progress = Callable[[Revert], None]
 UndoneListener = Callable[[Injection], None]  # called after the undo, and before its verification
@@ -80,6 +81,10 @@ class RevertPace(Struct, frozen=True):
 
 class _Unanswered(Check, frozen=True):
     """A check that got no response, and therefore says nothing about the target."""
+
+
+class _PostponedError(Exception):
+    """`choose_undo` has ruled out an undo for now. The message says why."""
 
 
 async def request_revert(journal: Journal, injection: Injection, reason: str) -> Injection:
@@ -100,7 +105,7 @@ async def request_revert(journal: Journal, injection: Injection, reason: str) ->
 
 async def withdraw(journal: Journal, injection: Injection, note: str) -> Injection:
     """End an injection that never started. The write of its marker may still be on its way. Raises StorageError."""
-    until = read_boot_clock() + MAX_PENDING_CALL_S
+    until = read_moment().read_clock(injection) + MAX_PENDING_CALL_S
     return await journal.transition(injection, InjectionEvent.WITHDRAWN, note, pending_until_boot=until)
 
 
@@ -110,24 +115,22 @@ async def revert_one(
     injection: Injection,
     reason: str = "",
     *,
+    trigger: Trigger = Trigger.REQUEST,
     on_undone: UndoneListener | None = None,
     pace: RevertPace | None = None,
 ) -> Revert:
     """Revert one injection in any state, including a partially applied one.
 
     Cluster and engine failures are reported in the result and never raised. A repeated revert keeps its original
-    reason. A retry has no `reason`. It leaves a stuck injection stuck until it succeeds, and starts no server twice.
+    reason. An injection that `choose_undo` leaves alone gets its stored result.
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
-    recorder = ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
-    recorder.is_retry = not reason
+    recorder = ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason), trigger)
     if journal.untrusted:
         return recorder.build_result(Outcome.FAILED, journal.untrusted)
-    if injection.state is InjectionState.FORGOTTEN:
-        return recorder.build_result(Outcome.FAILED, FORGOTTEN_DETAIL)
 
-    if injection.state is InjectionState.INTENT:
+    if choose_undo(injection, trigger, read_moment()) is Choice.WITHDRAW:
         try:
             await withdraw(journal, injection, NOT_BEGUN_REASON)
             await release_markers(lab, [injection.id])
@@ -139,6 +142,8 @@ async def revert_one(
                 return recorder.build_result(Outcome.FAILED, f"{error}; run `chaos-console revert` again")
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
+    if choose_undo(injection, trigger, read_moment()) is Choice.LEAVE:
+        return recorder.build_stored_result()
 
     kind = find_kind(lab, injection)
     if not injection.undo:
@@ -180,17 +185,6 @@ async def is_healthy(lab: Lab, injection: Injection, pace: RevertPace) -> bool:
     return all(check.ok for check in checks)
 
 
-async def can_undo_again(lab: Lab, injection: Injection) -> bool:
-    """Return whether the accepted undo of a PARTIAL revert can be repeated, because it has no server to start."""
-    if injection.state is not InjectionState.PARTIAL or not injection.is_undo_accepted:
-        return False
-    try:
-        target = await lab.at_host(injection.host).inspect_instance(str(injection.undo.get("container", "")))
-    except PlatformError:
-        return False
-    return target is not None and is_up(target)
-
-
 async def find_early_end(lab: Lab, injection: Injection) -> str:
     """Return the reason why a fault ended early, or an empty string if it is still active or its state is unknown."""
     kind = find_kind(lab, injection)
@@ -214,8 +208,8 @@ async def _undo_and_verify(
 ) -> Revert:
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
     is_repeat = recorder.injection.state.undone
-    was_undone = recorder.skips_undo
-    skips_undo = was_undone and not await can_undo_again(recorder.lab, recorder.injection)
+    requested = recorder.injection
+    was_undone = not is_repeat and choose_undo(requested, recorder.trigger, read_moment()) is Choice.VERIFY
     try:
         await recorder.record_start()
     except ConcurrentUpdateError:
@@ -228,7 +222,7 @@ async def _undo_and_verify(
     undo = recorder.undo
     try:
         undo_pace = replace(pace, undo_s=pace.undo_s + kind.extra_revert_s)
-        error = None if skips_undo else await _try_undo(recorder, kind, undo_pace)
+        error = await _try_undo(recorder, kind, requested, undo_pace)
         if error is not None:
             may_be_repaired = recorder.injection.state.stuck and not error.retryable
             if not (may_be_repaired and await is_healthy(lab, injection, pace)):
@@ -248,6 +242,9 @@ async def _undo_and_verify(
             await _raise_if_cluster_replaced(lab)  # it may have been replaced during verification
     except (TargetGoneError, ClusterReplacedError) as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
+    except _PostponedError as postponed:
+        event = InjectionEvent.REVERT_POSTPONED if requested.state.live else InjectionEvent.RECOVERED
+        return await recorder.record(event, str(postponed))
 
     verified_messages = tuple(check.message for check in checks if check.ok)
     failure_messages = [check.message for check in checks if not check.ok]
@@ -295,13 +292,18 @@ async def close_removed(
     return closed
 
 
-async def _try_undo(recorder: ResultRecorder, kind: FaultKind[Any, Any], pace: RevertPace) -> PlatformError | None:
-    """Undo the fault with retries. Returns None on success, or else the last error.
+async def _try_undo(
+    recorder: ResultRecorder, kind: FaultKind[Any, Any], requested: Injection, pace: RevertPace
+) -> PlatformError | None:
+    """Undo the fault with retries, unless `choose_undo` objects. Returns None on success, or else the last error.
 
     Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,
     which is `undo_s` after the start, plus `verify_s` if the cluster reports that the revert is in progress. On a slow
-    platform, an attempt that has started can run past the deadline. Raises TargetGoneError, ClusterReplacedError or
-    ConcurrentUpdateError.
+    platform, an attempt that has started can run past the deadline. Raises TargetGoneError, ClusterReplacedError,
+    ConcurrentUpdateError or _PostponedError.
+
+    Args:
+        requested: The injection before this revert changed its state.
     """
     lab = recorder.lab
     undo = recorder.undo
@@ -315,7 +317,8 @@ async def _try_undo(recorder: ResultRecorder, kind: FaultKind[Any, Any], pace: R
         if remaining_s <= 0:
             break
         try:
-            await _undo_once(lab, kind, undo, remaining_s)
+            if await _should_undo(recorder, requested, remaining_s):
+                await _undo_once(lab, kind, undo, remaining_s)
             return None
         except ClusterReplacedError:  # a PlatformError that must not be retried
             raise
@@ -337,6 +340,23 @@ async def _try_undo(recorder: ResultRecorder, kind: FaultKind[Any, Any], pace: R
         await recorder.raise_if_ended()
         pause_s = min(2 * pause_s, MAX_PAUSE_S)
     return last_error
+
+
+async def _should_undo(recorder: ResultRecorder, requested: Injection, timeout_s: float) -> bool:
+    """Return False if only the verification is left. Raises PlatformError, TimeoutError or _PostponedError."""
+    async with asyncio.timeout(timeout_s * recorder.lab.timeout_factor):
+        facts = await read_facts(recorder.lab, requested, recorder.trigger)
+    choice = choose_undo(requested, recorder.trigger, read_moment(), facts)
+    if choice in (Choice.POSTPONE, Choice.LEAVE):
+        raise _PostponedError(_describe_postponement(requested, facts))
+    return choice is not Choice.VERIFY
+
+
+def _describe_postponement(injection: Injection, facts: Facts) -> str:
+    if facts.has_newer_fault:
+        return f"it is no longer active, and the rest of its revert waits for a newer fault on {injection.component}"
+    host = get_host_name(injection.console_host)
+    return f"only {host} can reach its lab; if no watchdog reverts it, run `chaos-console revert` there"
 
 
 async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, timeout_s: float) -> None:

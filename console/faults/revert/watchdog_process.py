@@ -1,10 +1,11 @@
-"""Starts the watchdog process, either as a new interpreter or as a fork of the current command."""
+"""Starts the watchdog process, either as a new interpreter or as a fork of the current command, and restarts it."""
 
 from __future__ import annotations
 
 import json
 import logging
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -25,6 +26,8 @@ JOB_VARIABLES = (
     *("RUNNER_TRACKING_ID", "VSTS_PROCESS_LOOKUP_ID", "BUILD_ID"),
     *("JENKINS_NODE_COOKIE", "JENKINS_SERVER_COOKIE", "HUDSON_COOKIE", "HUDSON_SERVER_COOKIE"),
 )
+# The command is in a variable, so that a search for the watchdog's command line does not also find this shell.
+_RESTART = 'read -r _ || { sleep 1; eval "exec $WATCHDOG_COMMAND"; }'
 WatchdogMain = Callable[[list[str]], None]
 
 
@@ -95,6 +98,21 @@ def keep_watchdog_ready(main: WatchdogMain) -> Iterator[None]:
             forked.pipe.close()
             os.kill(forked.pid, signal.SIGKILL)
             os.waitpid(forked.pid, 0)
+
+
+@contextmanager
+def restart_if_killed(arguments: list[str]) -> Iterator[None]:
+    """Keep a shell waiting during the block, which becomes a new watchdog if this process dies. Raises OSError.
+
+    The shell waits for a line on a pipe. After a SIGKILL, as from the OOM killer, the pipe closes without one.
+    """
+    environment = {**build_own_environment(), "WATCHDOG_COMMAND": shlex.join(build_own_command(MODULE, *arguments))}
+    shell = subprocess.Popen(["/bin/sh", "-c", _RESTART], stdin=subprocess.PIPE, env=environment)
+    try:
+        yield
+    finally:
+        with suppress(subprocess.TimeoutExpired):  # Someone has suspended it.
+            shell.communicate(b"\n", timeout=1)
 
 
 def open_log(database: Path) -> int:

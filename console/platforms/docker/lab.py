@@ -92,6 +92,12 @@ class DockerLab(Lab):
     def shares_console_host(self) -> bool:
         return not self.is_simulated and any(not engine.where.remote for engine in self.compose.engines.values())
 
+    async def is_same_on_other_hosts(self) -> bool:
+        engine, *others = self.compose.engines.values()
+        if others:
+            return await super().is_same_on_other_hosts()
+        return self.id == f"{await engine.read_identity()}/{self.project}"
+
     @property
     def hosts(self) -> tuple[str, ...]:
         return tuple(self.compose.engines)

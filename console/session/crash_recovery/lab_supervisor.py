@@ -11,20 +11,13 @@ from typing import Any, Protocol
 from console.faults.actor import Actor
 from console.faults.other_users.markers import release_markers
 from console.faults.platform import Sweep, describe_sweep, get_platform, list_swept_injections
-from console.faults.revert.next_step import PERIOD_S
+from console.faults.revert.undo_choice import PERIOD_S
 from console.model.platform import PlatformError
 from console.model.session.session_events import Noted, SessionEvent
 from console.storage import Database, StorageError
+from console.storage.deferred.backlogs import has_backlog
 from console.storage.journal import list_unacknowledged_damages
-from console.storage.leases import (
-    CONSOLE_LEASE,
-    RUN_LEASE,
-    Holder,
-    acquire_lease,
-    describe_process,
-    find_holder,
-    release_lease,
-)
+from console.storage.leases import CONSOLE_LEASE, RUN_LEASE, Holder, acquire_lease, find_holder, release_lease
 from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 from console.util.virtual_time import is_virtual_time
 
@@ -62,7 +55,7 @@ class SupervisedSession(Protocol):
 def _describe_holder(other: Holder) -> str:
     """Build a refusal message that identifies the lease holder and says what to do."""
     return (
-        f"this lab is locked by {other.name} ({describe_process(other.pid)}); press `q` in that console or wait for "
+        f"this lab is locked by {other.name} ({other.describe_process()}); press `q` in that console or wait for "
         "its run to finish; `chaos-console revert` reverts active faults"
     )
 
@@ -82,7 +75,7 @@ class LabSupervisor:
     @property
     def journal_error(self) -> str:
         """Why the journal cannot be written; empty if it can."""
-        return self._db.unwritable or self._write_error
+        return self._db.unwritable or self._write_error or self._db.lock_error
 
     async def claim_lease(self) -> None:
         """Acquire the lab lease. Raises LeaseHeldError.
@@ -92,7 +85,7 @@ class LabSupervisor:
         lab = self._actor.lab.id
         owner = self._actor.policy.owner
         try:
-            other_holder = await acquire_lease(self._db, lab, CONSOLE_LEASE, owner, LEASE_S)
+            other_holder = await acquire_lease(self._db, lab, CONSOLE_LEASE, owner, LEASE_S, is_urgent=True)
         except StorageError as error:
             self._write_error = str(error)
             other_holder = await find_holder(self._db, lab, CONSOLE_LEASE)
@@ -197,10 +190,12 @@ class LabSupervisor:
     async def _update_run_lease(self, session: SupervisedSession) -> None:
         """Mark a run in progress, so that `chaos-console revert` disarms the lab even while no fault is active."""
         is_running = session.has_run_in_progress
-        if not self._has_lease or self.journal_error or is_running == self._has_run_lease:
+        if not self._has_lease or self._write_error or is_running == self._has_run_lease:
             return
         if is_running:
-            await acquire_lease(self._db, self._actor.lab.id, RUN_LEASE, self._actor.policy.owner, seconds=0)
+            await acquire_lease(
+                self._db, self._actor.lab.id, RUN_LEASE, self._actor.policy.owner, seconds=0, is_urgent=True
+            )
         else:
             await release_lease(self._db, self._actor.lab.id, RUN_LEASE, self._actor.policy.owner)
         self._has_run_lease = is_running
@@ -212,7 +207,7 @@ class LabSupervisor:
 
     async def _refresh_journal(self, *, anyway: bool) -> None:
         """Reload the journal if another process has written to it since the last successful read."""
-        self._is_outdated = await self._db.has_external_writes() or self._is_outdated or anyway
+        self._is_outdated = await self._db.has_external_writes() or self._is_outdated or anyway or has_backlog(self._db)
         if self._is_outdated:
             await self._actor.refresh()
             self._is_outdated = False
@@ -224,7 +219,7 @@ class LabSupervisor:
         try:
             await self._db.attach()
             other_holder = await acquire_lease(
-                self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S
+                self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S, is_urgent=True
             )
         except StorageError as error:
             self._write_error = str(error)
@@ -234,7 +229,7 @@ class LabSupervisor:
         if other_holder is not None:
             self._has_lease = False
             self._actor.lease_conflict = _describe_holder(other_holder)
-            text = f"the lab was taken over by {other_holder.name} ({describe_process(other_holder.pid)})"
+            text = f"the lab was taken over by {other_holder.name} ({other_holder.describe_process()})"
             session.emit(Noted(session.now(), "console", text, "bad"))
 
     async def release_lease(self) -> None:

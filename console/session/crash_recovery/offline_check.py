@@ -26,15 +26,14 @@ from console.model.platform import (
 )
 from console.session.lab_opening import find_wanted_lab
 from console.session.options import Options
-from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.audit_log.audit import AuditTrail
-from console.storage.database import open_database
 from console.storage.journal import Journal
 from console.storage.labs import KnownLab
 from console.tikv.tls import TlsError
 from console.util.own_process import describe_operator
 
+from .journal_access import open_journal
 from .offline_revert import RevertReport, list_shared_labs, load_revert_settings, open_known_lab
 
 _Inspect = Callable[[Lab], Awaitable[LabCheck]]
@@ -61,7 +60,7 @@ async def check_labs(
     """
     settings = load_revert_settings(report)
     options = Options(address=address, project=project, cluster=cluster, settings=settings)
-    async with open_database(get_state_dir()) as db:
+    async with open_journal() as db:
         inspect_lab = partial(_list_faults, db) if only_lists else partial(_inspect_and_audit, db, forget)
         inspect = partial(_inspect_once, db, set(), inspect_lab)
         if address or project:

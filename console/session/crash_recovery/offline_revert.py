@@ -26,6 +26,7 @@ from console.storage import Database, StorageError
 from console.storage.audit_log.audit import AuditTrail
 from console.storage.check_keys import forget_keys
 from console.storage.database import open_database
+from console.storage.deferred.backlogs import flush_backlogs, has_backlog
 from console.storage.fault_times import end_reverted_tickets
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import (
@@ -45,6 +46,8 @@ from console.util.installation import has_source_changed
 from console.util.own_process import build_own_command, build_own_environment, describe_operator
 from console.util.safe_output import clean_line
 from console.workloads.consistency.config import remove_abandoned_keys
+
+from .journal_access import open_journal
 
 ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 _REQUESTED_STATES = (InjectionState.REVERTING, InjectionState.WATCHED)
@@ -67,6 +70,7 @@ class RevertReport:
     # Unacknowledged warnings about a corrupt journal.
     damages: list[str] = field(default_factory=list)
     disarmed: list[str] = field(default_factory=list)  # projects that were disarmed
+    is_record_deferred: bool = False  # The database is locked, so the results are in its backlog.
 
 
 @correlate_call
@@ -90,12 +94,12 @@ async def revert_labs(
         StorageError: The journal cannot be read.
     """
     reverts = RevertReport()
-    async with open_database(get_state_dir(), repair=True) as db:
+    async with open_journal(repair=True) as db:
         if db.untrusted:
             reverts.failed.append(db.untrusted)
             return reverts
-        if db.unwritable:
-            reverts.write_errors.append(f"failed to write the journal: {db.unwritable}; reverts are not recorded")
+        if db.unwritable and not db.is_locked:
+            reverts.write_errors.append(f"failed to write the journal: {db.unwritable}")
 
         async def revert_lab(lab: KnownLab) -> None:
             try:
@@ -108,7 +112,11 @@ async def revert_labs(
         if injection is None:
             await _sweep_labs(db, project, reverts)
         reverts.damages += await list_damage_warnings(db)
-        if reverts.results and not reverts.write_errors:
+        if db.is_suspect and not db.unwritable:
+            reverts.damages.append(f"{db.path} is damaged; close all consoles, and run `chaos-console revert` again")
+        elif reverts.results and db.is_locked:
+            reverts.is_record_deferred = True
+        elif reverts.results and not reverts.write_errors:
             with contextlib.suppress(StorageError):  # otherwise the next console ends them once the cluster is healthy
                 await end_reverted_tickets(db)
     return reverts
@@ -294,13 +302,15 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
 
 async def _hand_over(db: Database, lab: KnownLab, journal: Journal, reverts: RevertReport) -> bool:
     """Start a watchdog for whatever is unfinished. If that fails, ask the user to rerun the revert and return False."""
+    with contextlib.suppress(StorageError):
+        await flush_backlogs(db)
     leftovers = await journal.list_unfinished()
-    if not leftovers or lab.id.startswith(EMBEDDED_PREFIX):  # Only its console can reach an embedded lab.
+    is_record_waiting = db.is_locked and has_backlog(db)
+    if not (leftovers or is_record_waiting) or lab.id.startswith(EMBEDDED_PREFIX):  # Only its console can reach that.
         return True
     try:
-        if db.unwritable:
+        if db.unsaved:  # The watchdog knows only what is on the disk.
             raise OSError("the journal is not writable")
-        await journal.write_pending()  # The watchdog knows only what is in the journal.
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
         if names := ", ".join(i.component for i in leftovers if i.state.live):
@@ -318,7 +328,7 @@ async def forget_injection(injection: str) -> list[Injection]:
     A fault whose revert nobody has requested yet is left alone.
     """
     forgotten = []
-    async with open_database(get_state_dir(), repair=True) as db:
+    async with open_journal(repair=True) as db:
         for lab in [] if db.untrusted else await list_labs(db):
             journal = Journal(db, lab.id)
             for each in select_fault(await journal.list_unfinished(), injection):
@@ -349,7 +359,7 @@ async def list_injections(everything: bool) -> list[Injection]:
 
     Unless `everything` is true, only injections that may still be active are included.
     """
-    async with open_database(get_state_dir()) as db:
+    async with open_journal() as db:
         with contextlib.suppress(StorageError):
             await close_ended_simulations(db)
         injections: list[Injection] = []
@@ -363,7 +373,7 @@ async def list_injections(everything: bool) -> list[Injection]:
 
 async def find_injection(injection: str) -> Injection | None:
     """Find an active or finished injection in any lab. Raises StorageError."""
-    async with open_database(get_state_dir()) as db:
+    async with open_journal() as db:
         for lab in await list_labs(db):
             if (journalled := await Journal(db, lab.id).get(injection)) is not None:
                 return journalled
@@ -372,7 +382,7 @@ async def find_injection(injection: str) -> Injection | None:
 
 async def read_damage_warnings() -> list[str]:
     """Return why the result of `list_injections` may be incomplete. Raises StorageError."""
-    async with open_database(get_state_dir()) as db:
+    async with open_journal() as db:
         return await list_damage_warnings(db)
 
 

@@ -26,6 +26,7 @@ from msgspec import Struct
 
 from console.storage.connection import StorageError
 from console.storage.database import Database
+from console.storage.deferred.backlog import Backlog
 from console.storage.migrations import AUDIT_TABLE
 from console.util.correlation import get_correlation_id
 from console.util.safe_output import clean_structure
@@ -91,15 +92,47 @@ def _hash_row(key: AuditKey | None, *fields: object) -> str:
     return key.seal(text) if key is not None else hashlib.sha256(text.encode()).hexdigest()
 
 
+class _Entry(Struct, frozen=True):
+    at_wall: float
+    actor: str
+    action: str
+    data: str
+
+
 async def append(
-    db: Database, actor: str, action: str, data: Mapping[str, Any], check: Callable[[Connection], None] | None = None
+    db: Database,
+    actor: str,
+    action: str,
+    data: Mapping[str, Any],
+    check: Callable[[Connection], None] | None = None,
+    *,
+    is_urgent: bool = False,
 ) -> None:
     """Append a row, with secrets redacted from its string values. Raises StorageError.
 
     Args:
         check: Runs first in the same transaction, and raises an exception to prevent the row.
+        is_urgent: Do not wait for a locked database, but use the backlog, unless there is a check.
     """
-    text = _encode_data(data)
+    entry = _Entry(round(time.time(), 3), actor, action, _encode_data(data))
+    try:
+        await AUDIT_BACKLOG.flush(db, is_urgent=is_urgent)
+        await _write_entry(db, entry, is_urgent=is_urgent, check=check)
+    except StorageError as error:
+        if check or not (is_urgent and db.is_locked):
+            raise
+        await AUDIT_BACKLOG.add(db, entry, error)
+
+
+async def _write_entry(
+    db: Database,
+    entry: _Entry,
+    receipt: str = "",
+    *,
+    is_urgent: bool = True,
+    check: Callable[[Connection], None] | None = None,
+) -> None:
+    at_wall, actor, action, text = entry.at_wall, entry.actor, entry.action, entry.data
     anchors = Anchors(db.path.parent)
 
     def add_row(connection: Connection) -> tuple[AuditKey, Anchor, str]:
@@ -110,7 +143,6 @@ async def append(
         last_seq, previous_hash = rows[0] if rows else (0, GENESIS_HASH)
         key = anchors.ensure_key(last_seq)
         seq = last_seq + 1
-        at_wall = round(time.time(), 3)
         row_hash = _hash_row(key, seq, at_wall, actor, action, text, previous_hash)
         connection.execute(
             "INSERT INTO audit (seq, at_wall, actor, action, data, previous, hash) VALUES (?, ?, ?, ?, ?, ?, ?)",
@@ -119,10 +151,13 @@ async def append(
         return key, Anchor(seq, row_hash, at_wall), previous_hash
 
     try:
-        key, new_head, previous_hash = await db.transact(add_row)
+        key, new_head, previous_hash = await db.transact(add_row, is_urgent=is_urgent, receipt=receipt)
         await asyncio.to_thread(anchors.advance_head, key, new_head, previous_hash)
     except (AnchorError, OSError) as error:
         raise StorageError(f"{db.path.parent}: {error}") from error
+
+
+AUDIT_BACKLOG = Backlog("audit", _Entry, _write_entry)
 
 
 def _encode_data(data: Mapping[str, Any]) -> str:
@@ -137,8 +172,8 @@ def _encode_data(data: Mapping[str, Any]) -> str:
 class AuditTrail:
     """Appends audit rows on behalf of one actor.
 
-    A write failure must not block actions that protect the cluster, so it is reported to the `failed` callback instead
-    of being raised.
+    The log must not block actions that protect the cluster. This therefore waits for no lock, and reports a write
+    failure to the `failed` callback instead of raising it.
     """
 
     def __init__(self, db: Database, actor: str) -> None:
@@ -147,9 +182,9 @@ class AuditTrail:
         self.failed: Callable[[str], None] = lambda why: LOG.error("failed to write the audit log: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:
-        """Append a row, and return whether it was written."""
+        """Append a row, and return whether it was written to the log or its backlog."""
         try:
-            await append(self._db, self._actor, action, data)
+            await append(self._db, self._actor, action, data, is_urgent=True)
         except StorageError as error:
             self.failed(str(error))
             return False

@@ -16,10 +16,10 @@ from console.model.retry import Backoff
 from console.model.vocabulary import FaultType
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit
-from console.storage.leases import identify_this_process
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
+from console.util.host_identity import identify_this_process
 from console.util.own_process import allow_files_for
 from console.util.structs import replace
 from console.workloads.consistency.child import join_errors, run_child, write_state

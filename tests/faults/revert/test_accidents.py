@@ -13,6 +13,7 @@ import pytest
 
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
+from console.storage.deferred.backlogs import has_backlog
 from tests.faults.environment import LabEnv
 from tests.faults.fixtures import Injector, InjectorFactory, Sessions
 
@@ -29,7 +30,7 @@ async def fill_disk(injector: Injector) -> None:
 
 @pytest.mark.thorough
 async def test_full_journal_prevents_injection_but_not_revert(lab_env: LabEnv, open_injector: InjectorFactory) -> None:
-    """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
+    """A fault that cannot be journaled is refused. An active fault is still reverted, and its result is kept."""
     injector = await open_injector(limit=2)  # The target limit must not be what refuses the second fault.
     before = await lab_env.snapshot_service("tikv1")
     injection = await injector.inject_or_fail("pause", "tikv1")
@@ -45,7 +46,7 @@ async def test_full_journal_prevents_injection_but_not_revert(lab_env: LabEnv, o
     (result,) = await injector.actor.revert_all("full", disarm=False)
     assert result.injection == injection.id
     assert result.outcome is Outcome.COMPLETE, result.detail
-    assert "the journal could not be written" in result.detail
+    assert has_backlog(injector.actor.db)
     assert await lab_env.snapshot_service("tikv1") == before
 
 

@@ -20,7 +20,8 @@ from console.model.fault import DETACHED_OWNER, Injection, InjectionEvent, Injec
 from console.model.platform import PlatformError
 from console.storage import Database
 from console.storage.journal import Journal
-from console.storage.leases import CONSOLE_LEASE, acquire_lease, read_boot_id
+from console.storage.leases import CONSOLE_LEASE, acquire_lease
+from console.util.host_identity import read_boot_id
 from console.util.virtual_time import run_in_virtual_time
 
 HOUR_S = 3600
@@ -33,6 +34,7 @@ class World:
     controller, hosts, timeout_factor, timeout_hint = "Docker", ("",), 1, ""
     spec = SimpleNamespace(destroys_data=False)
     extra_revert_s, ends_by_itself, outlives_instance = 0, False, False
+    is_embedded = True  # PD has no markers to read.
 
     def __init__(self, db: Database) -> None:
         self.db = db

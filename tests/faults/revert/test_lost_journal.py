@@ -7,6 +7,7 @@ faults without a session. `shell` runs `chaos-console` commands.
 from __future__ import annotations
 
 import sqlite3
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -25,7 +26,7 @@ from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
-from console.storage.leases import read_boot_clock
+from console.util.host_identity import read_boot_clock
 from console.util.structs import replace
 from tests.faults.environment import SERVICES, LabEnv
 from tests.faults.fixtures import KINDS, Injector
@@ -40,7 +41,6 @@ UNMARKED_KINDS = [
     ("memory", "tikv1", "tikv1: Memory is"),
     ("partition", "tikv1", "tikv1 has no network"),
     ("eviction", "tikv1", "PD is evicting leaders from tikv1"),
-    ("store-limit", "tikv1", "limit of tikv1 is 0.1, not"),  # 0.1 is the fault's default rate.
 ]
 
 
@@ -53,6 +53,15 @@ async def test_unmarked_drift_is_detected(
     injection = await injector.inject_or_fail(kind, target)
     assert any(reported in message for message in await find_drift(lab)), await find_drift(lab)
     await injector.actor.revert_injections([injection.id])
+
+
+@pytest.mark.thorough
+async def test_permanent_store_limit_is_drift(lab_env: LabEnv, lab: DockerLab) -> None:
+    path = f"/pd/api/v1/store/{await lab_env.find_store_id('tikv1')}/limit"
+    await lab_env.post("pd0", path, {"type": "add-peer", "rate": 0.1})
+    await lab_env.wait_until(lambda: find_drift(lab), "the drift")
+    assert "add-peer limit of tikv1 is 0.1, not 15" in str(await find_drift(lab))
+    await lab_env.post("pd0", path, {"type": "add-peer", "rate": 15})
 
 
 @pytest.mark.thorough
@@ -92,6 +101,22 @@ async def test_damaged_journal_is_reported_until_acknowledged(lab_env: LabEnv, s
     assert armed.code == ExitCode.OK, armed
     assert "acknowledged: the journal was found damaged" in armed.out, armed
     assert (await shell.run("injections")).code == ExitCode.OK
+
+
+@pytest.mark.thorough
+async def test_fault_commands_do_not_check_the_whole_database(lab_env: LabEnv, shell: Shell) -> None:
+    """A check would find the damage in a table that they do not use, as `doctor` does."""
+    await (await Database.open_in(shell.home)).close()
+    with closing(sqlite3.connect(shell.database)) as db:
+        (page,) = db.execute("SELECT rootpage FROM sqlite_schema WHERE name='drill_attempts'").fetchone()
+    with shell.database.open("r+b") as file:
+        file.seek((page - 1) * 4096)
+        file.write(bytes(4096))
+    inject = ["inject", "pause", "tikv1", *shell.cluster_options]
+    for words in ([*inject, "1s", "--watch"], inject, ["injections"], ["revert"]):
+        result = await shell.run(*words)
+        assert (result.code, "damaged" in result.err) == (0, False), result
+    assert "damaged" in (await shell.run("doctor", "--docker-host", lab_env.docker_host)).out
 
 
 @pytest.mark.thorough

@@ -18,7 +18,7 @@ import pytest
 import pytest_asyncio
 
 from console.model.fault import InjectionRequest
-from console.storage.leases import is_process_running
+from console.util.host_identity import is_process_running
 from tests.faults.docker.engine_proxy import EngineProxy
 from tests.faults.environment import LabEnv
 from tests.faults.fixtures import Sessions
@@ -74,20 +74,34 @@ async def test_user_can_end_the_attempts(lab_env: LabEnv, shell: Shell, proxy, e
     await lab_env.run_docker("unpause", lab_env.name("tikv1"))
 
 
-async def test_commands_report_an_overdue_fault_without_a_watchdog(lab_env: LabEnv, shell: Shell) -> None:
-    injection = await inject_pause(shell, lab_env.docker_host)
+@pytest.mark.parametrize(
+    ("words", "code"), [(["injections"], 4), (["arm", "checked"], 4), (["status"], 1), (["tickets", "list"], 0)]
+)
+async def test_next_command_has_an_overdue_fault_reverted(lab_env: LabEnv, shell: Shell, words, code: int) -> None:
+    await inject_pause(shell, lab_env.docker_host)
     assert "watchdog" not in (await shell.run("injections")).err
     kill_watchdog(shell.database)
-    result = await shell.run("injections")
-    assert (result.code, "has no watchdog to revert it" in result.err) == (0, True), result
-
     with closing(sqlite3.connect(shell.database)) as db, db:
         db.execute("UPDATE injections SET expires_boot = 1")
-    warning = f"pause on tikv1 is overdue, and has no watchdog; run `chaos-console revert {injection}`"
-    for words, code in ((["injections"], 4), (["arm", "checked"], 4), (["status", *shell.cluster_options], 1)):
-        result = await shell.run(*words)
-        assert (result.code, warning in result.err) == (code, True), result
-    await lab_env.wait_for_status("tikv1", "running")  # `status` has started a watchdog.
+
+    result = await shell.run(*words, *(shell.cluster_options if words == ["status"] else ()))
+    assert (result.code, "pause on tikv1 is overdue, and had no watchdog" in result.err) == (code, True), result
+    await lab_env.wait_for_status("tikv1", "running")
+
+
+async def test_next_command_leaves_a_fault_that_is_not_due_to_a_new_watchdog(lab_env: LabEnv, shell: Shell) -> None:
+    injection = await inject_pause(shell, lab_env.docker_host)
+    kill_watchdog(shell.database)
+    result = await shell.run("injections")
+    assert (result.code, "pause on tikv1 had no watchdog" in result.err) == (0, True), result
+    assert find_watchdog(shell.database) is not None
+    assert map_states(shell.database) == {injection: "verified"}
+
+
+async def test_killed_watchdog_is_restarted_without_any_command(lab_env: LabEnv, shell: Shell) -> None:
+    await inject_pause(shell, lab_env.docker_host, "5s")
+    os.kill(find_watchdog(shell.database), signal.SIGKILL)
+    await lab_env.wait_for_status("tikv1", "running")
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
@@ -97,7 +111,7 @@ async def test_console_replaces_its_watchdog(lab_env: LabEnv, sessions: Sessions
     assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, seconds=20)
     assert isinstance(await session.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
     old_pid = find_watchdog(database)
-    os.kill(old_pid, number)
+    kill_watchdog(database, number)
     try:
         assert await session.wait_until(
             lambda: any("a new one was started" in e.text for e in session.timeline.events), 60

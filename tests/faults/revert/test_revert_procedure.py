@@ -16,7 +16,7 @@ from console.faults.cross_platform.log_limit import LOG_LIMIT
 from console.faults.kind import Check, ExitedAtStartError, NotConfirmedError, RevertUnderWayError, TargetGoneError
 from console.faults.lab import read_loop_time
 from console.faults.pd.down_time import DOWN_TIME
-from console.faults.revert import result_recorder, revert_procedure
+from console.faults.revert import moment, result_recorder, revert_procedure
 from console.faults.revert.result_recorder import get_pending_seconds
 from console.faults.revert.revert_procedure import (
     RevertPace,
@@ -26,10 +26,11 @@ from console.faults.revert.revert_procedure import (
     is_healthy,
     revert_one,
 )
+from console.faults.revert.undo_choice import Facts, Trigger
 from console.model.fault import Injection, InjectionEvent, InjectionState, Outcome, Revert, Target
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import ConcurrentUpdateError
+from console.storage.deferred.injection_change import ConcurrentUpdateError
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.util.structs import replace
 from console.util.virtual_time import run_in_virtual_time
@@ -90,8 +91,9 @@ class Harness:
             at_host=lambda _: self.lab,
             inspect_instance=Call("running"),
         )
+        self.start, self.end = self._begin, AsyncMock()  # the writes before and after the undo
         self.journal = SimpleNamespace(
-            untrusted="", end=AsyncMock(), find_revert_reason=Call(""), transition=self._transition, get=Call(None)
+            untrusted="", find_revert_reason=Call(""), transition=self._write, get=Call(None)
         )
         self.identity = SimpleNamespace(refute=Call(None))
         self.release_markers = AsyncMock(return_value=True)
@@ -102,16 +104,21 @@ class Harness:
             release_markers=self.release_markers,
             release_store=Call([]),
             describe_eviction=Call(""),
+            read_facts=Call(Facts()),
             read_boot_id=lambda: "b",
             read_boot_clock=lambda: BOOT_CLOCK_S,
         )
 
-    async def _transition(self, injection: Injection, event: InjectionEvent, _note: str, **_changes) -> Injection:
+    async def _write(self, injection: Injection, event: InjectionEvent, note: str, **changes) -> Injection:
+        is_start = event in (InjectionEvent.WITHDRAWN, InjectionEvent.REVERT_BEGAN)
+        return await (self.start if is_start else self.end)(injection, event, note, **changes)
+
+    async def _begin(self, injection: Injection, event: InjectionEvent, _note: str, **_changes) -> Injection:
         return replace(injection, state=event.after)
 
     def patch(self, **functions: object) -> None:
         for name, function in functions.items():
-            modules = [module for module in (revert_procedure, result_recorder) if hasattr(module, name)]
+            modules = [module for module in (revert_procedure, result_recorder, moment) if hasattr(module, name)]
             assert modules, name
             for module in modules:
                 self._monkeypatch.setattr(module, name, function)
@@ -122,14 +129,19 @@ class Harness:
         async def run() -> Revert:
             await asyncio.sleep(START_S)
             return await revert_one(
-                self.lab, self.journal, replace(ACTIVE, **fields), reason, on_undone=self.undone.append
+                self.lab,
+                self.journal,
+                replace(ACTIVE, **fields),
+                reason,
+                trigger=Trigger.REQUEST if reason else Trigger.RETRY,
+                on_undone=self.undone.append,
             )
 
         return run_in_virtual_time(run())
 
     @property
     def stored_state(self) -> str:
-        return self.journal.end.call_args.args[1].after.name
+        return self.end.call_args.args[1].after.name
 
 
 @pytest.fixture
@@ -250,12 +262,12 @@ def test_reverts_share_the_lab_lock_unless_they_rebuild_the_lab(harness, destroy
 def test_continued_revert_keeps_its_reason(harness, state, stored, requested, reason) -> None:
     harness.journal.find_revert_reason = Call(stored)
     assert harness.revert(requested, state=state).reason == reason
-    assert harness.journal.end.call_args.args[2].endswith(f"; reason: {reason}") == bool(reason)
+    assert harness.end.call_args.args[2].endswith(f"; reason: {reason}") == bool(reason)
 
 
 @pytest.mark.parametrize("response", [None, StorageError("disk full")])
 def test_fault_that_never_started_is_not_undone(harness, response) -> None:
-    harness.journal.transition = Call(response)
+    harness.start = Call(response)
     assert harness.revert(state=InjectionState.INTENT).outcome == "COMPLETE"
     assert harness.kind.revert.times == []
     assert harness.release_markers.called
@@ -266,7 +278,7 @@ def test_fault_that_never_started_is_not_undone(harness, response) -> None:
     [(replace(ACTIVE, pending_until_boot=BOOT_CLOCK_S + 5), "WATCHED"), (None, "REVERTED")],
 )
 def test_fault_that_starts_during_its_withdrawal_is_undone(harness, reloaded, state) -> None:
-    harness.journal.transition = Call(ConcurrentUpdateError("applying"), StorageError("disk full"))
+    harness.start = Call(ConcurrentUpdateError("applying"), StorageError("disk full"))
     harness.journal.get = Call(reloaded)
     harness.revert(state=InjectionState.INTENT)
     assert (harness.kind.revert.times, harness.stored_state) == ([0], state)
@@ -275,14 +287,14 @@ def test_fault_that_starts_during_its_withdrawal_is_undone(harness, reloaded, st
 @pytest.mark.parametrize(
     ("write", "error", "detail"),
     [
-        ("transition", StorageError("disk full"), "reverted and verified"),
+        ("start", StorageError("disk full"), "reverted and verified"),
         ("end", StorageError("disk full"), "reverted and verified (the journal could not be written: disk full)"),
-        ("transition", ConcurrentUpdateError("closed"), "another process reverted it"),
+        ("start", ConcurrentUpdateError("closed"), "another process reverted it"),
         ("end", ConcurrentUpdateError("closed"), "another process reverted it"),
     ],
 )
 def test_failed_journal_write_does_not_fail_the_revert(harness, write, error, detail) -> None:
-    setattr(harness.journal, write, AsyncMock(side_effect=error))
+    setattr(harness, write, AsyncMock(side_effect=error))
     result = harness.revert()
     assert (result.outcome, result.detail, len(harness.undone)) == ("COMPLETE", detail, 1)
 
@@ -298,7 +310,7 @@ def test_revert_without_a_usable_plan_fails(harness) -> None:
 @pytest.mark.parametrize(("error", "outcome"), [(None, "FAILED"), (ConcurrentUpdateError("closed"), "COMPLETE")])
 def test_unknown_fault_type_fails_unless_another_process_reverted_it(harness, error, outcome) -> None:
     harness.kind = None
-    harness.journal.end.side_effect = error
+    harness.end.side_effect = error
     assert harness.revert().outcome == outcome
 
 
@@ -350,7 +362,7 @@ def test_call_stays_pending_while_the_platform_is_unreachable(harness, pending_u
     async def end(_injection, _event, _note, **changes) -> None:
         stored.append(changes["pending_until_boot"])
 
-    harness.journal.end = end
+    harness.end = end
     harness.revert(pending_until_boot=pending_until_boot)
     assert [each > BOOT_CLOCK_S for each in stored] == [is_pending]
 

@@ -28,8 +28,8 @@ from console.platforms.processes.faults import host_fault
 from console.platforms.processes.faults.control_groups import MOUNT, would_lose_limits
 from console.platforms.processes.local.local_choice import find_local_lab
 from console.platforms.processes.shell import Shell
-from console.storage.leases import is_process_running
 from console.tikv.tls import NO_TLS
+from console.util.host_identity import is_process_running
 from tests.faults.prior_state import PROCESS_KINDS, check_state_is_restored
 
 from .conftest import MockServers, inject, open_console, refuse, revert, wait_until

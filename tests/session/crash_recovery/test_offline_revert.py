@@ -25,10 +25,10 @@ from console.session.crash_recovery.offline_revert import RevertReport, arm_labs
 from console.settings import Settings, get_config_path, get_state_dir
 from console.storage import Database, StorageError
 from console.storage.audit_log import audit
-from console.storage.database import DATABASE_FILE
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, remember_lab, set_disarmed
 from console.storage.leases import CONSOLE_LEASE, RUN_LEASE, acquire_lease
+from console.util.data_folder import DATABASE_FILE
 
 FIRST_LAB, SECOND_LAB = "e1/first", "e2/second"
 RETRY_NOTICE = "faults may still be active; the watchdog retries until it responds"
@@ -227,7 +227,7 @@ async def test_failed_disarm_does_not_prevent_the_revert(labs: TwoLabs, monkeypa
 async def test_failed_audit_write_does_not_prevent_the_revert(labs: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     real_append = audit.append
 
-    async def failing_append(db: Database, actor: str, action: str, data: dict[str, Any]) -> None:
+    async def failing_append(db: Database, actor: str, action: str, data: dict[str, Any], **_: Any) -> None:
         if data["lab"] == FIRST_LAB:
             raise StorageError("disk full")
         await real_append(db, actor, action, data)

@@ -40,7 +40,8 @@ from console.session.history.ticket_writer import MIN_HEALTHY_S, TicketWriter
 from console.session.history.tickets import Tickets
 from console.session.resources import SessionResources
 from console.storage import Database
-from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
+from console.storage.leases import CONSOLE_LEASE
+from console.util.host_identity import read_boot_clock, read_boot_id
 from console.util.structs import replace
 from tests.session.incidents import WALL_OFFSET, build_diagnosed_incident
 from tests.ui.parts import build_cluster as build_healthy_cluster

@@ -42,38 +42,28 @@ class Acceptance:
         for user in (newcomer, *owners):
             if not await self._wait_until_healed():
                 return
-            if user is not newcomer and await self._handle_leftovers(user):
-                await settle()  # The revert may leave a watchdog that waits for an unanswered call.
-                if not await self._wait_until_healed():  # It may also have moved the PD leader.
+            if user is not newcomer and await self._record_leftovers(user):
+                await settle()  # That command has started a watchdog, if a step had removed it.
+                if not await self._wait_until_healed():  # Its revert may have moved the PD leader.
                     return
+                await self._record_leftovers(user)
             await self._probe(user)
             await settle()
 
     async def list_unfinished(self, user: User) -> list[dict]:
         """Return the unfinished injections in a user's own journal."""
-        rows, _ = await self._list_injections(user)
-        return rows
-
-    async def _list_injections(self, user: User) -> tuple[list[dict], str]:
         process, _ = await self._run_command(user, "injections", "--json")
         rows = json.loads(process.output.getvalue() or "[]")
-        own_rows = [row for row in rows if row["containers"]]  # Only the owner's journal has them.
-        return own_rows, process.errors.getvalue()
+        return [row for row in rows if row["containers"]]  # Only the owner's journal has them.
 
-    async def _handle_leftovers(self, user: User) -> bool:
-        """Record the unfinished injections, and revert those for which `injections` prints that remedy.
-
-        Returns whether it reverted any. This hides nothing, because a leftover is a violation unless a step has removed
-        the owner's watchdog.
-        """
-        rows, warnings = await self._list_injections(user)
+    async def _record_leftovers(self, user: User) -> bool:
+        """Return whether there are any. Each is a violation, unless a step has removed the owner's watchdog."""
+        at = self._world.now
+        rows = await self.list_unfinished(user)
         for row in rows:
             description = f"{row['kind']} on {row['target']} ({row['state']}: {row['note'][:200]})"
-            self._history.leftovers.append(Leftover(user.name, self._world.now, description))
-        ids = [row["id"] for row in rows if row["id"] in REMEDY_ID.findall(warnings)]
-        for injection_id in ids:
-            await self._run_command(user, "revert", injection_id)
-        return bool(ids)
+            self._history.leftovers.append(Leftover(user.name, at, description))
+        return bool(rows)
 
     async def _wait_until_healed(self) -> bool:
         world = self._world

@@ -151,10 +151,15 @@ def check_listings(history: History, _setup: Setup) -> Iterator[str]:
 def _list_foreign_faults(history: History) -> Iterator[tuple[Listing, Cause, list[tuple[str, str]]]]:
     """Pair each listing with each active fault of another user, and with the types and targets listed for that user."""
     for listing, cause in product(history.listings, history.causes):
-        is_foreign = cause.request is not None and cause.request.user != listing.user and cause.kind != "restart"
+        is_foreign = cause.request is not None and not _share_a_home(cause.request.user, listing.user)
+        is_foreign = is_foreign and cause.kind != "restart"
         if is_foreign and cause.is_active_during(listing.began - LISTING_S, listing.ended):
             shown = [(kind, target) for kind, target, owner in listing.faults if owner.startswith(cause.request.user)]
             yield listing, cause, shown
+
+
+def _share_a_home(first: str, second: str) -> bool:
+    return first.partition("@")[0] == second.partition("@")[0]
 
 
 def _may_be_late(listing: Listing, history: History) -> bool:

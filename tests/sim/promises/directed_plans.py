@@ -88,9 +88,9 @@ def _generate_quorum_attempt(seed: int, rng: Random) -> Plan:
 
 def _follow_an_experiment(rng: Random) -> Iterator[Step]:
     """Inject a fault between an experiment's own revert and its end."""
-    words = (rng.choice(("kill", "pause")), "tikv1")
-    yield Step(WARM_UP_S, "alice", "experiment", words, 90)
-    yield Step(WARM_UP_S + rng.randint(60, 90), "bob", "inject", words, 120)
+    kind = rng.choice(("kill", "pause", "restart"))
+    yield Step(WARM_UP_S, "alice", "experiment", (kind, "tikv1"), 90)
+    yield Step(WARM_UP_S + rng.randint(60, 90), "bob", "inject", ("pause" if kind == "pause" else "kill", "tikv1"), 120)
 
 
 def _follow_a_lost_response(rng: Random) -> Iterator[Step]:

@@ -44,6 +44,9 @@ def find_gap(history: History, loss: WatchdogLoss, request: Request | None = Non
     began = loss.began + (STOPPING_S if loss.signal == "TERM" else 0.0)
     ends = [loss.resumed, find_replacement_deadline(history, loss.user, began)]
     ends += [each.began for each in history.watchdogs if each.user == loss.user and each.began > began]
+    # Whatever command runs next must replace it.
+    commands = [each for each in history.commands if each.user == loss.user and each.began > began]
+    ends += [each.ended for each in commands if each.words[0] in ("injections", "status")]
     if request is not None:
         ends += [each.exited for each in history.revert_requests if each.at > began and is_covered(request, each)]
     return Span(loss.user, began, min(ends))

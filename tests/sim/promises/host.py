@@ -33,7 +33,8 @@ from console.monitor.observe.host_pressure import HostSource
 from console.session import factory, lab_opening
 from console.session.crash_recovery import offline_check
 from console.sim.physics.world import World
-from console.storage import leases
+from console.storage import connection
+from console.util import host_identity
 from console.util.virtual_time import VirtualLoop
 
 from .history import History, Span
@@ -235,13 +236,14 @@ class Host:
             run_handle(handle)
 
         asyncio.Handle._run = run_in_process
+        connection.BUSY_TIMEOUT_S = 0  # SQLite would wait in real time, during which no lock is released.
         os.getpid = lambda: getattr(PROCESS.get(), "pid", 1)
         pwd.getpwuid = lambda _: pwd.struct_passwd((PROCESS.get().user.name, "", 0, 0, "", "/nonexistent", ""))
-        _replace_everywhere(leases.is_process_running, lambda pid: bool(self._read_process_stat(pid)[0]))
-        _replace_everywhere(leases.read_process_stat, self._read_process_stat)
+        _replace_everywhere(host_identity.is_process_running, lambda pid: bool(self._read_process_stat(pid)[0]))
+        _replace_everywhere(host_identity.read_process_stat, self._read_process_stat)
         self.loop.add_signal_handler = self._add_signal_handler
         self.loop.remove_signal_handler = lambda number: bool(PROCESS.get().signal_handlers.pop(number, None))
-        leases._read_linux_boot_id = lambda: f"boot{_get_machine()}"
+        host_identity._read_linux_boot_id = lambda: f"boot{_get_machine()}"
         socket.gethostname = lambda: f"host{_get_machine()}"
         _replace_everywhere(watchdog.spawn_watchdog, self._spawn_watchdog)
         watchdog_process.keep_watchdog_ready = lambda _: contextlib.nullcontext()

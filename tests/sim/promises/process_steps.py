@@ -8,7 +8,7 @@ from contextlib import closing
 
 from console.faults import watchdog
 from console.session.live import Session
-from console.storage.database import DATABASE_FILE
+from console.util.data_folder import DATABASE_FILE
 
 from .history import History, Span, WatchdogLoss
 from .host import PROCESS, Host, Process, User

@@ -75,7 +75,7 @@ def check_faults_last(history: History, setup: Setup) -> Iterator[str]:
         request = undo.cause.request
         if request is None:
             continue
-        # A call that was already on its way cannot be taken back, and the markers of 0.10.0 do not show a started fault.
+        # A call that is on its way cannot be taken back, and the markers of 0.10.0 do not show a started fault.
         is_unaware = undo.user != request.user and (undo.sent < request.answered or request.user in setup.old_users)
         is_expired = undo.sent >= request.asked + request.duration_s
         if is_expired or is_unaware or (undo.user == request.user and _may_end_early(history, request, undo.sent)):

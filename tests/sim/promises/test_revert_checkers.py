@@ -20,6 +20,7 @@ from .history import (
     Request,
     RevertRequest,
     Span,
+    Undo,
     WatchdogLoss,
 )
 from .mishaps import MAX_OVERLAY_S
@@ -38,6 +39,11 @@ def revert_during_cut(link_returns: float, until: float) -> History:
     return pause(
         until, 600, bad_links=[Span("alice", 105, link_returns)], revert_requests=[RevertRequest("alice", 110)]
     )
+
+
+def undo(user: str, at: float, **more: object) -> History:
+    history = pause(at, **more)
+    return replace(history, undos=[Undo(history.causes[0], user, at)])
 
 
 def look(code: int, errors: str) -> History:
@@ -74,6 +80,9 @@ LEFTOVER = History(leftovers=[Leftover("alice", 900, "a PARTIAL kill")])
         ),
         ("overdue_is_reported", look(4, "no watchdog is running"), look(0, "no watchdog is running")),
         ("overdue_is_reported", look(4, "no watchdog is running"), look(1, "")),
+        ("faults_last", undo("alice", 120), undo("alice", 119)),
+        ("faults_last", *(undo(user, 115, revert_requests=[RevertRequest(user, 115)]) for user in ("alice", "bob"))),
+        ("faults_last", *(undo("alice", 115, sessions=[Span("alice", 50, t)]) for t in (115, 130))),
         ("not_applied", pause(105, refusal="NOT_APPLIED: no"), pause(115, refusal="NOT_APPLIED: no")),
         ("crashing_servers", *(pause(120, crash_periods=[CrashPeriod("tikv0", 110, 900, n)]) for n in (3, 4))),
         ("injections_finish", replace(LEFTOVER, watchdog_losses=KILLED), LEFTOVER),

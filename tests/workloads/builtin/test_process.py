@@ -20,7 +20,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
-from console.storage.leases import ProcessIdentity
+from console.util.host_identity import ProcessIdentity
 from tests.cli.console_process import NO_ENGINE, ROOT, run_console
 from tests.platforms.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.sim.wires import wait_until

@@ -19,7 +19,7 @@ from console.model.consistency import CheckRequest, Verdict
 from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
-from console.storage.leases import ProcessIdentity
+from console.util.host_identity import ProcessIdentity
 from tests.cli.console_process import NO_ENGINE, ROOT, run_console
 from tests.monitor.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.platforms.kubernetes.conftest import ADDRESS, TIMEOUT_S

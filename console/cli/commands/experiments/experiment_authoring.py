@@ -15,7 +15,7 @@ from console.experiments.parser import OtherToolError, ReadingError, parse_docum
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
-from console.storage.database import DATABASE_FILE
+from console.util.data_folder import DATABASE_FILE
 from console.util.input import caps, text_file
 from console.util.input.text_file import has_file
 

@@ -26,10 +26,10 @@ from console.model.platform import PlatformError
 from console.model.servers.domains import LabelPairs
 from console.platforms.processes import confinement
 from console.platforms.processes.users import User, read_as
-from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
 from console.tikv.command_line import find_program_role, read_flags
 from console.util.formatting import pluralize
+from console.util.host_identity import read_boot_id, read_process_stat
 from console.util.input import caps
 from console.util.input.text_file import decode_text
 from console.util.structs import replace

@@ -1,0 +1,1 @@
+"""Writes that can wait outside a locked database."""
