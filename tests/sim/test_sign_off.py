@@ -33,7 +33,7 @@ def test_each_printed_rerun_passes(fix: int, capsys) -> None:
     (test,) = json.loads(capsys.readouterr().out)["tests"]
     results = {each["name"]: [attempt["result"] for attempt in each["attempts"]] for each in test["scenarios"]}
     assert results == {"tidb-pause": ["FAIL", "PASS"], "store-kill": ["PASS"]}
-    assert [each["label"] for each in test["changes"]] == [["Proxy"], ["Objective", "App"]][fix]
+    assert [each["label"] for each in test["changes"]] == [["proxy.health-check"], ["objective", "app.command"]][fix]
 
 
 def test_failed_requests_match_the_probe_log(capsys) -> None:

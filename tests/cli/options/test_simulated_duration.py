@@ -21,7 +21,7 @@ def test_fast_simulation_reverts_before_the_real_time_deadline(
     relax_deadlines(monkeypatch.setattr)  # A busy test host must not cause probe timeouts.
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     # Disable the real-time deadline, so that only simulated time can end the fault.
-    monkeypatch.setattr("console.faults.revert.loop.read_boot_clock", lambda: 0.0)
+    monkeypatch.setattr("console.faults.revert.moment.read_boot_clock", lambda: 0.0)
 
     code = run_command(["inject", "pause", "tikv1", "--sim", "--watch", "--speed", "5", "--for", "10s", "--json"])
 
