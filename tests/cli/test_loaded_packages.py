@@ -25,7 +25,7 @@ BASE_PACKAGES = {
     *("monitor", "monitor.impact", "monitor.observe"),
 }
 PACKAGES_BY_COMMAND = {
-    "inject kill tikv1": {*BASE_PACKAGES, "monitor.state"},
+    "inject pause tikv1": {*BASE_PACKAGES, "monitor.state"},
     "revert": {*BASE_PACKAGES, "workloads", "workloads.consistency"},
     "status": {
         *BASE_PACKAGES,
