@@ -6,6 +6,7 @@ script. Like the real servers, PD refuses new connections during shutdown, and a
 is already in use.
 """
 
+import base64
 import contextlib
 import http.client
 import json
@@ -24,6 +25,7 @@ FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
 TIMEOUT_S = 1.0
 kept = {}
 listeners = []
+etcd_rows = {}
 silent = set()  # open connections that have not sent any data
 
 
@@ -83,6 +85,17 @@ def answer(path):
     }.get(path.removeprefix("/pd/api/v1").partition("?")[0])
 
 
+def answer_etcd(operation, request):
+    start = base64.b64decode(request["key"])
+    end = base64.b64decode(request.get("range_end", "")) or start + b"\0"
+    rows = {key: row for key, row in etcd_rows.copy().items() if start <= key < end}
+    if operation == "put":
+        etcd_rows[start] = {"create_revision": str(time.time_ns()), **rows.get(start, {}), **request}
+    elif operation == "deleterange":
+        etcd_rows.pop(start, None)
+    return {"header": {}, "kvs": list(rows.values())}
+
+
 class Handler(BaseHTTPRequestHandler):
     protocol_version, wbufsize = "HTTP/1.1", -1
 
@@ -95,7 +108,16 @@ class Handler(BaseHTTPRequestHandler):
         super().handle()
 
     def do_GET(self):
-        found = answer(self.path)
+        self.send_json(answer(self.path))
+
+    def do_POST(self):
+        if not self.path.startswith("/v3/kv/"):
+            self.send_error(501)
+            return
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_json(answer_etcd(self.path.removeprefix("/v3/kv/"), request))
+
+    def send_json(self, found):
         body = json.dumps(found).encode()
         self.send_response(404 if found is None else 200)
         self.send_header("Content-Length", str(len(body)))
