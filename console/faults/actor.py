@@ -187,7 +187,10 @@ class Actor(LabControl):
         self, request: InjectionRequest, read_cluster: ClusterReader, kill_switch: asyncio.Event
     ) -> InjectionPlan | Refusal:
         """Plan the request, journal it and mark its targets. A refusal leaves no live injection."""
-        plan = await self._planner.plan(request, read_cluster)
+        try:
+            plan = await self._planner.plan(request, read_cluster, self._prepare_recovery)
+        except (StorageError, OSError) as error:
+            return _refuse_unrecoverable(error)
         if isinstance(plan, Refusal):
             return plan
         if kill_switch.is_set():
@@ -233,26 +236,28 @@ class Actor(LabControl):
                 await withdraw(self.journal, injection, "never started")
             self.registry.forget(injection.id)
 
+    async def _prepare_recovery(self) -> None:
+        """Start the watchdog, which takes seconds on a busy host. Raises StorageError or OSError."""
+        await remember_lab(self.db, self.lab.id, self.lab.address, self.lab.project)  # lets `revert` find the lab
+        if self._preparing is not None:
+            await self._preparing
+        if self._before_first is not None:
+            await self._before_first()
+
     async def _write_intents(self, planned: Sequence[Injection]) -> Refusal | None:
-        """Write the injections to the journal and start the watchdog, so that they are reverted even after a crash."""
+        """Write the injections to the journal, so that the watchdog reverts them even after a crash."""
         try:
-            await remember_lab(self.db, self.lab.id, self.lab.address, self.lab.project)  # lets `revert` find the lab
             if self.renew_lease is not None:
                 # A CPU-starved console may have missed lease renewals, and the watchdog would treat the fault as
                 # orphaned.
                 await self.renew_lease()
             for injection in planned:
                 await self.registry.begin(injection)
-            if self._preparing is not None:
-                await self._preparing
-            if self._before_first is not None:
+            if self._before_first is not None:  # An idle watchdog may have exited just before the write.
                 await self._before_first()
         except (StorageError, OSError) as error:
             await self._withdraw(planned)
-            return Refusal(
-                RefusalCode.NO_JOURNAL,
-                f"nothing was injected, because a revert after a crash could not be guaranteed: {error}",
-            )
+            return _refuse_unrecoverable(error)
         return None
 
     # -- reverting --------------------------------------------------------------------------------------------------
@@ -336,3 +341,8 @@ class Actor(LabControl):
                 self._watchdog_error = str(error)
                 remedy = "if this console exits with a fault active, run `chaos-console revert`"
                 self.lab.report_wait(f"no watchdog can run ({error}); {remedy}")
+
+
+def _refuse_unrecoverable(error: Exception) -> Refusal:
+    reason = f"nothing was injected, because a revert after a crash could not be guaranteed: {error}"
+    return Refusal(RefusalCode.NO_JOURNAL, reason)

@@ -6,7 +6,7 @@ injection of it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from msgspec import Struct
@@ -203,7 +203,9 @@ class InjectionPlanner:
         """Let the next request select other random targets. Until then, each plan has those of the preview."""
         self._reader.request_count += 1
 
-    async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
+    async def plan(
+        self, request: InjectionRequest, read_cluster: ClusterReader, get_ready: Callable[[], Awaitable[None]]
+    ) -> InjectionPlan | Refusal:
         """Return the injections to write to the journal, or a refusal."""
         kind = self._choose_kind(request)
         if kind is None:
@@ -228,7 +230,8 @@ class InjectionPlanner:
             ]
         except PlatformError as error:
             return _refuse_failed_plan(error)
-        # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
+        await get_ready()
+        # The steps above can take seconds. They must neither shorten the fault nor split it into several.
         injections = [self._build_injection(guard_input, planned) for planned in planned_targets]
         exceeded_limit = guard_input.limit if guard.is_over_limit(guard_input) else None
         markers = build_markers(

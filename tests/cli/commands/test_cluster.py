@@ -71,7 +71,7 @@ def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
     assert report["stopped"] == "interrupted"
     assert report["result"] == "INCONCLUSIVE"
     assert [each["result"] for each in report["scenarios"]] == ["PASS", "INCONCLUSIVE"]
-    assert "Stopped</td><td><span>interrupted" in (tmp_path / "r.html").read_text()
+    assert "The test stopped early: interrupted." in (tmp_path / "r.html").read_text()
 
     list_audit = [sys.executable, "-m", "console", "audit", "list"]
     audit = subprocess.run(list_audit, capture_output=True, text=True, timeout=60, check=True)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sqlite3
 from contextlib import closing
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -181,6 +182,7 @@ async def test_down_closes_unreverted_injections(
     monkeypatch.setenv("DOCKER_HOST", lab_env.docker_host)
     monkeypatch.setattr(type(KINDS["pause"]), "verify", fail_verification)
     monkeypatch.setattr("console.platforms.docker.commands.run_compose", remove_containers)
+    monkeypatch.setattr("console.platforms.docker.commands._require_own_project", AsyncMock())  # `up` did not start it.
 
     exit_code = await lab_commands._remove_lab(lab_env.project, volumes=False)
 

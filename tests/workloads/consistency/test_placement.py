@@ -19,6 +19,7 @@ from console.suites.cluster.results import ClusterReport
 from console.suites.cluster.scenarios import SCENARIOS
 from console.suites.cluster.series import run_scenarios
 from console.suites.cluster.setup import start_workload
+from console.suites.progress import Progress
 from console.tikv.placement_rules import parse_ranges
 from console.tikv.region_route import parse_region
 from console.util.structs import replace
@@ -176,7 +177,7 @@ def test_standby_site_is_judged_in_one_run(role, voters, tidb, verdict, text) ->
             for body in (rule("voter", voters, "ab", id="default"), rule(role, 1, "c")):
                 assert (await harness.actor.lab.pd.request_any("POST", "/config/rule", body)).ok
             await asyncio.sleep(30)
-            await start_workload(harness, client_timeout_s=None)
+            await start_workload(harness, Progress(lambda _: None), client_timeout_s=None)
             scenarios = [each for each in SCENARIOS if each.name == "zone-kill"]
             plan = await plan_test(harness, scenarios, duration_s=120, location="c")
             report = ClusterReport(project="lab", mode="SIMULATED", began_wall=0.0, rto_s=30)
