@@ -8,6 +8,7 @@ import time
 import pytest
 
 from console.ui.terminal.app import MAX_WAITING_FRAMES, TerminalLink
+from console.ui.terminal.key_queue import MAX_COMMANDS_AHEAD
 
 from .pty_app import Terminal
 
@@ -29,7 +30,7 @@ def test_stalled_terminal_catches_up_to_latest_frame() -> None:
     """Keys still work while output is blocked, as with a paused tmux or a stalled connection."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:
         terminal.read_until("FAULT ACTIVE")
-        for _ in range(60):  # each key causes a redraw, but the output is not read
+        for _ in range(MAX_COMMANDS_AHEAD // 2 - 2):  # Each key causes a redraw, but the output is not read.
             os.write(terminal.master, b"\x0cz")  # ctrl+l redraws, and z toggles full screen.
             time.sleep(0.02)
         os.write(terminal.master, b"i")
