@@ -123,7 +123,7 @@ async def test_pd_ends_a_store_limit_without_any_console(
 ) -> None:
     monkeypatch.setattr(control, "EXTRA_LIFETIME_S", 0)
     before = (await lab_env.read_pd_state())["rates"]
-    await injector.inject_or_fail("store-limit", TARGET, duration_s=3)
+    await injector.inject_or_fail("store-limit", TARGET, duration_s=lab_env.lasting_s * lab_env.speed)
     assert (await lab_env.read_pd_state())["rates"] != before
 
     async def is_restored() -> bool:
