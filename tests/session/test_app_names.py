@@ -39,6 +39,7 @@ from console.session.options import SIMULATED_SQL_SERVERS, Options
 from console.session.replay.json_report import build_report
 from console.session.sql_monitor import SqlMonitor
 from console.sim.evaluate.sql_outages import OutsideClient
+from console.sim.physics.sql import summary
 from console.storage import tickets
 from console.tidb.app_counter import AppCounter
 from console.ui.closing_card import ClosingCard
@@ -64,7 +65,8 @@ async def open_with_apps(home: Path, apps: dict[str, AppCounts], problem: str = 
             return AppRound(problem=problem)
         return replace(latest, apps=latest.apps | apps) if latest.seconds else latest
 
-    with mock.patch.object(AppCounter, "count", count_with_apps):
+    # One round is unknown when TiDB starts a new summary window, which would depend on the time of day.
+    with mock.patch.object(AppCounter, "count", count_with_apps), mock.patch.object(summary, "WINDOW_S", 10**9):
         session = await open_session(Options(sim=True, tidb=SIMULATED_SQL_SERVERS, seed=1, home=home))
         try:
             await session.start()

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import console
+from console.model.results import checklist
 from console.model.session.tasks import Task
 from console.suites.checklist import create_checklist
 from console.suites.cluster.lifecycle import publish_report
@@ -20,7 +21,7 @@ UNIQUE_BY_OTHER_MEANS = {
     "workloads/consistency/config.py",
     "experiments/runs/experiment.py",
     "extras/assessment/asked_world.py",
-    "session/history/flight_recorder.py",
+    "session/history/retention.py",
 }
 
 
@@ -32,7 +33,10 @@ def test_taken_name_gets_a_number(tmp_path: Path, is_folder: bool) -> None:
 
 
 def test_tests_that_start_in_the_same_second_keep_both_reports(tmp_path: Path) -> None:
-    reports = [ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30) for name in ("east", "west")]
+    reports = [
+        ClusterReport(project=name, mode="SIMULATED", began_wall=1000, rto_s=30, tested=checklist.Tested(cluster=name))
+        for name in ("east", "west")
+    ]
     blank = create_checklist(Task.CLUSTER_TEST, "", "SIMULATED")
     east, west = [Path(publish_report(replace(blank, project=each.project), each, tmp_path).page) for each in reports]
     assert "test of east" in east.read_text()

@@ -36,7 +36,9 @@ def inject(user: str, server: str, at: float, until: float, **more: object) -> C
 
 
 def lose_quorum(first: Cause, **more: object) -> History:
-    return History([first, inject("bob", "tikv1", 100, 130, **more)], [QuorumLoss(100, "a region", STORES)])
+    return History(
+        [first, inject("bob", "tikv1", 100, 130, **more)], quorum_losses=[QuorumLoss(100, "a region", STORES)]
+    )
 
 
 def crash(at: float) -> Cause:
