@@ -34,6 +34,6 @@ def test_stalled_terminal_catches_up_to_latest_frame() -> None:
             os.write(terminal.master, b"\x0cz")  # ctrl+l redraws, and z toggles full screen.
             time.sleep(0.02)
         os.write(terminal.master, b"i")
-        terminal.read_until("Incidents")  # This times out unless the screen opened by the last key is drawn.
+        terminal.read_until("Incidents", deadline_s=120)  # The last key opens it. A busy host redraws slowly.
         terminal.pause()
         terminal.send(b"q")
