@@ -85,7 +85,8 @@ class _Claim(Struct, frozen=True):
 
 
 async def _write_claim(db: Database, claim: _Claim, receipt: str = "", *, is_urgent: bool = True) -> Holder | None:
-    key, holder = (claim.lab, claim.name), claim.holder
+    key = (claim.lab, claim.name)
+    holder = claim.holder
 
     def write(connection: Connection) -> Holder | None:
         row = connection.execute(f"{_SELECT_LEASES} AND name=?", key).fetchone()

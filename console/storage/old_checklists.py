@@ -99,14 +99,15 @@ def _convert_row(saved: _Json, result: Checklist, overall: ResultSummary) -> Che
     }
     row = msgspec.convert(saved | known, ChecklistRow)
     figures = _convert_figures(cells, summary.client_impact)
+    measured = None
+    if seconds is not None:
+        measured = Duration(float(seconds), None if figure.startswith(">") else float(seconds))
     is_located = result.task is Task.CLUSTER_TEST and row.name.startswith(("host-", "zone-"))
     return replace(
         row,
         checks=_complete_checks(row, saved.get("status"), overall),
         advice=summary.advice,
-        measured=None
-        if seconds is None
-        else Duration(float(seconds), None if figure.startswith(">") else float(seconds)),
+        measured=measured,
         figures=figures,
         extra_cells=tuple(cell for cell in cells.items() if not (figures and cell[0] in ("errors", "timeouts"))),
         location=row.target.replace(" ", "=", 1) if is_located else "",

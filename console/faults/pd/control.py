@@ -97,7 +97,8 @@ def _plan_timer(target: InstanceFacts, spec: InjectionSpec) -> _TimerPlan:
 
 async def _arm_timer(lab: Lab, undo: TimedUndo, scheduler: str) -> None:
     """PD has no TTL for schedulers, so a host must remove one if the console and its watchdog are gone."""
-    path, cluster_id = f"/schedulers/{scheduler}", undo.get("cluster_id", "")
+    path = f"/schedulers/{scheduler}"
+    cluster_id = undo.get("cluster_id", "")
     await lab.arm_pd_timer(undo["id"], undo["container"], after_s=undo["seconds"], cluster_id=cluster_id, path=path)
 
 

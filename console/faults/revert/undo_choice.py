@@ -80,7 +80,13 @@ def find_end_reason(injection: Injection, now: Moment, facts: Facts) -> str:
     """Return why an active fault is due, or an empty string."""
     if now.has_rebooted(injection):
         return HOST_REBOOTED
-    delay_s = OTHER_HOST_DELAY_S if now.is_elsewhere(injection) else 0.0 if facts.is_own else PERIOD_S
-    if now.get_overdue_seconds(injection) >= delay_s:
+    if now.get_overdue_seconds(injection) >= _choose_delay_s(injection, now, facts):
         return DURATION_OVER
     return "" if facts.has_owner else CONSOLE_EXITED
+
+
+def _choose_delay_s(injection: Injection, now: Moment, facts: Facts) -> float:
+    """Return how long this process leaves an expired fault to its own host or owner."""
+    if now.is_elsewhere(injection):
+        return OTHER_HOST_DELAY_S
+    return 0.0 if facts.is_own else PERIOD_S

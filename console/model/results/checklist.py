@@ -117,7 +117,9 @@ class ChecklistRow(Struct, frozen=True, kw_only=True):
             return f"REVERT {self.rollback.value}"
         if self.status is not None:
             return self.status.label
-        return "SKIP" if self.skip else "done" if self.is_finished else ""
+        if self.skip:
+            return "SKIP"
+        return "done" if self.is_finished else ""
 
     @property
     def state(self) -> str:

@@ -132,7 +132,6 @@ async def _write_entry(
     is_urgent: bool = True,
     check: Callable[[Connection], None] | None = None,
 ) -> None:
-    at_wall, actor, action, text = entry.at_wall, entry.actor, entry.action, entry.data
     anchors = Anchors(db.path.parent)
 
     def add_row(connection: Connection) -> tuple[AuditKey, Anchor, str]:
@@ -143,12 +142,13 @@ async def _write_entry(
         last_seq, previous_hash = rows[0] if rows else (0, GENESIS_HASH)
         key = anchors.ensure_key(last_seq)
         seq = last_seq + 1
-        row_hash = _hash_row(key, seq, at_wall, actor, action, text, previous_hash)
+        fields = (seq, entry.at_wall, entry.actor, entry.action, entry.data, previous_hash)
+        row_hash = _hash_row(key, *fields)
         connection.execute(
             "INSERT INTO audit (seq, at_wall, actor, action, data, previous, hash) VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (seq, at_wall, actor, action, text, previous_hash, row_hash),
+            (*fields, row_hash),
         )
-        return key, Anchor(seq, row_hash, at_wall), previous_hash
+        return key, Anchor(seq, row_hash, entry.at_wall), previous_hash
 
     try:
         key, new_head, previous_hash = await db.transact(add_row, is_urgent=is_urgent, receipt=receipt)
