@@ -14,7 +14,7 @@ from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.clock import Clock
 from console.monitor.state.client_metrics.sql_traffic import is_server_lost
 from console.tidb.app_counter import AppCounter
-from console.tidb.app_queries import MAX_DIGESTS, ServerCounters, Sessions, Totals
+from console.tidb.app_queries import MAX_DIGESTS, ServerCounters, Sessions, StatementProfile
 from console.tidb.server_sessions import OpenSession, ServerSessions
 from console.tidb.sql_errors import SqlSetupError
 from console.util.safe_output import clean_line
@@ -23,7 +23,7 @@ from .sql_schedule import LOGIN_PERIOD_S
 
 MAX_SERVERS = 64
 RETRY_DELAYS_S = (0.0, 3.0, 6.0, 12.0, 30.0, LOGIN_PERIOD_S)
-USUAL_LATENCY_AGE_S = 60.0
+PROFILE_AGE_S = 60.0
 SERVER_MISSING = "the console cannot query every TiDB server, directly or through the SQL endpoint"
 
 
@@ -42,7 +42,8 @@ class AppPoller:
         self._failures = 0  # consecutive attempts that have not led to a complete poll
         self._retry_at = -math.inf
         self._problem = ""  # why they have failed
-        self._usual: dict[str, tuple[float, Totals]] = {}  # by digest, with the time at which it was read
+        self._profiles: dict[str, StatementProfile] = {}  # by digest
+        self._looked_up_at: dict[str, float] = {}  # by digest, even if it has no profile
 
     async def run(self, may_poll: Callable[[], bool]) -> None:
         """Poll until canceled. While `may_poll` is false, no connection is open."""
@@ -90,28 +91,27 @@ class AppPoller:
         if servers and len(polled) >= len(servers):
             self._failures = 0
             self._problem = ""
-            await self._update_usual(polled)
-            latest = self._counter.count(t, polled, {digest: totals for digest, (_, totals) in self._usual.items()})
+            await self._update_profiles(polled)
+            latest = self._counter.count(t, polled, self._profiles)
         else:
             latest = AppRound(problem=SERVER_MISSING if len(servers) > MAX_SERVERS else self._problem)
         if latest != self._pipeline.cluster.apps.latest or latest.seconds or latest.poll_s:
             self._record(latest)
 
-    async def _update_usual(self, polled: Sequence[ServerCounters]) -> None:
+    async def _update_profiles(self, polled: Sequence[ServerCounters]) -> None:
         """Look up the usual latency of each long-running statement, once a minute or when it has first finished."""
         now = self._clock.now()
-        self._usual = {digest: entry for digest, entry in self._usual.items() if now - entry[0] < USUAL_LATENCY_AGE_S}
+        self._looked_up_at = {digest: at for digest, at in self._looked_up_at.items() if now - at < PROFILE_AGE_S}
+        self._profiles = {digest: each for digest, each in self._profiles.items() if digest in self._looked_up_at}
         sessions = sorted((each for server in polled for each in server.sessions), key=lambda each: -each.age_s)
         new = dict.fromkeys(each.digest for each in sessions if each.digest and self._needs_lookup(each, now))
-        if new:
-            totals = await self._sessions.read_usual(list(new)[:MAX_DIGESTS])
-            self._usual |= {digest: (now, each) for digest, each in totals.items()}
+        if digests := list(new)[:MAX_DIGESTS]:
+            self._profiles |= await self._sessions.read_profiles(digests)
+            self._looked_up_at |= dict.fromkeys(digests, now)
 
     def _needs_lookup(self, sessions: Sessions, now: float) -> bool:
-        if sessions.digest not in self._usual:
-            return True
-        read_at, totals = self._usual[sessions.digest]
-        return not totals.executions and now - sessions.age_s > read_at  # Those that were running then have finished.
+        began = now - sessions.age_s  # If that is after the last lookup, those that were running then have finished.
+        return sessions.digest not in self._profiles and began > self._looked_up_at.get(sessions.digest, -math.inf)
 
 
 def _list_serving(cluster: Cluster) -> list[str]:

@@ -11,12 +11,27 @@ from console.model.sql.app_traffic import IDLE_APP_S, MAX_APPS, MAX_ROUND_AGE_S,
 from console.model.sql.error_codes import read_error_codes
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS, MIN_HUNG_SESSIONS
 
-from .app_names import MIN_APP_REQUESTS, AppNames
-from .app_queries import MAX_ROWS, Category, ServerCounters, Sessions, Totals
-from .shared_user_errors import SharedUserErrors
+from .app_names import AppNames
+from .app_queries import (
+    MAX_ROWS,
+    REQUEST_CATEGORIES,
+    Category,
+    Client,
+    ServerCounters,
+    Sessions,
+    StatementProfile,
+    Totals,
+)
+from .shared_user_errors import SharedUserErrors, list_stopped_at_error
+from .users_without_work import UsersWithoutWork
 
+RECENT_ERROR_S = 10
+ZONE_STEP_S = 900  # `NOW()` can be in another time zone, and all zones differ by a multiple of this.
+# Beyond these, a pool also ends successful reads with a ROLLBACK. SQLAlchemy sends two for each failed write.
+MAX_ROLLBACKS_PER_FAILED_READ = 1.5
+MAX_ROLLBACKS_PER_FAILED_WRITE = 2.5
 MAX_WASTED_PER_TRANSACTION = 4  # statements that can succeed in a transaction before the one that fails it
-WAITING_RATIO = 10.0  # to a statement's mean latency
+WAITING_RATIO = 10.0  # to a statement's usual latency
 SUMMARY_DISABLED = "the statement summary is disabled (tidb_enable_stmt_summary)"
 TOO_MANY_ROWS = f"a TiDB server has over {MAX_ROWS:,} combinations of user, database and error"
 _NO_TOTALS = Totals()
@@ -30,6 +45,7 @@ class _Tally:
     failures: int = 0  # statements that failed while running
     seconds: float = 0.0
     commits: int = 0
+    has_connected: bool = False  # it ran any statement, so it is present even without a pool
     is_hidden: bool = False  # it ran statements on a server whose evictions may have offset them
     databases: set[str] = field(default_factory=set)  # in which it began or rolled back a transaction, or did work
     errors: Counter[str] = field(default_factory=Counter)
@@ -37,6 +53,29 @@ class _Tally:
     waited_s: int = 0
     pending: int = 0
     pending_s: int = 0
+    open_transactions: int = 0  # those that have sent a statement in this round
+
+    def count_wasted(self, controls: Counter[tuple[str, Category]], *, is_writer: bool) -> int:
+        """Return how many successes may have been part of transactions that have failed or now hang.
+
+        An app that reads a row and then cannot update it is down, although the reads succeed. The summary does not link
+        statements to transactions, so this assumes that each such transaction had `MAX_WASTED_PER_TRANSACTION` of them.
+
+        Args:
+            controls: The successful BEGIN, COMMIT and ROLLBACK statements of the round, by database.
+            is_writer: The app has committed before.
+        """
+        begins, commits, rollbacks = (
+            sum(controls[database, category] for database in self.databases)
+            for category in (Category.BEGIN, Category.COMMIT, Category.ROLLBACK)
+        )
+        errors = self.errors.total()
+        max_rollbacks = MAX_ROLLBACKS_PER_FAILED_WRITE if is_writer else MAX_ROLLBACKS_PER_FAILED_READ
+        if self.commits or rollbacks > max_rollbacks * (errors + self.waiting):
+            return 0
+        unfinished = max(0, begins + rollbacks - commits)
+        hung = min(self.waiting, unfinished + self.open_transactions)  # Without autocommit, there is no BEGIN.
+        return MAX_WASTED_PER_TRANSACTION * (min(errors, unfinished) + hung)
 
 
 class AppCounter:
@@ -49,17 +88,20 @@ class AppCounter:
     def __init__(self) -> None:
         self._names = AppNames()
         self._shared_errors = SharedUserErrors()
+        self._without_work = UsersWithoutWork()
         self._previous: dict[str, ServerCounters] = {}
         self._polled_at = 0.0
         self._errors = Counter[tuple[str, str]]()  # not yet reported
         self._hidden_errors: dict[str, Counter[str]] = {}  # of the apps that were not measured in the last round
+        self._writers: set[str] = set()  # the apps that have committed a transaction
+        self._failing_users: set[str] = set()  # those judged as a whole, until their next success
         self._active_at: dict[str, float] = {}  # the apps that have a place of their own
 
-    def count(self, t: float, servers: Sequence[ServerCounters], usual: Mapping[str, Totals]) -> AppRound:
+    def count(self, t: float, servers: Sequence[ServerCounters], profiles: Mapping[str, StatementProfile]) -> AppRound:
         """Return the round that ends with this poll.
 
         Args:
-            usual: The totals of the statements that sessions are running, by digest.
+            profiles: Those of the statements that sessions are running, by digest.
         """
         previous = self._previous if t - self._polled_at <= MAX_ROUND_AGE_S else {}
         seconds = t - self._polled_at
@@ -71,27 +113,26 @@ class AppCounter:
             return AppRound(problem=TOO_MANY_ROWS if any(each.is_truncated for each in servers) else SUMMARY_DISABLED)
 
         self._names.learn(servers)
+        self._without_work.learn(t, servers)
+        self._learn_writers(servers)
         pairs = [(previous[each.server], each) for each in servers if each.server in previous]
         if not pairs:
             self._errors.clear()
         for before, after in pairs:
-            self._errors += after.errors - before.errors
+            self._errors += _count_errors(after) - _count_errors(before)
         is_continuous = [self._is_continuous(before, after) for before, after in pairs]
         if previous.keys() != self._previous.keys() or not all(is_continuous):
             return AppRound(poll_s=poll_s)
 
         tallies = defaultdict[str, _Tally](_Tally)
-        unfinished = Counter[str]()  # transactions that began or rolled back, less those that committed, by database
-        monitoring = sum(self._add_statements(before, after, tallies, unfinished) for before, after in pairs)
+        controls = Counter[tuple[str, Category]]()
+        monitoring = sum(self._add_statements(before, after, tallies, controls) for before, after in pairs)
         sessions = [each for server in servers for each in server.sessions]
-        self._add_errors(servers, sessions, tallies)
-        self._add_waits(sessions, usual, tallies)
-        for tally in tallies.values():
-            if not tally.commits:
-                failed = min(
-                    tally.errors.total() + tally.waiting, sum(max(0, unfinished[each]) for each in tally.databases)
-                )
-                tally.successes = max(0, tally.successes - MAX_WASTED_PER_TRANSACTION * failed)
+        self._add_errors(servers, sessions, tallies, seconds)
+        self._add_waits(sessions, profiles, tallies)
+        for name, tally in tallies.items():
+            tally.successes = max(0, tally.successes - tally.count_wasted(controls, is_writer=name in self._writers))
+        self._end_whole_user_outages(tallies)
         apps, unmeasured = self._group_apps(t, tallies)
         suspects = sorted(self._list_suspects(servers) - apps.keys())[:MAX_APPS]
         has_check = (
@@ -109,21 +150,23 @@ class AppCounter:
             poll_s,
         )
 
+    def _learn_writers(self, servers: Sequence[ServerCounters]) -> None:
+        keys = (key for server in servers for key in server.statements)
+        names = (self._names.find(client) for client, category in keys if category is Category.COMMIT)
+        self._writers = (self._writers & self._active_at.keys()) | set(filter(None, names))
+
     def _list_suspects(self, servers: Sequence[ServerCounters]) -> set[str]:
         """Return the apps with a recent error. A short observation must wait for their next attempt."""
-        keys = {key for server in servers for key in server.recent_errors}
-        unnamed = (
-            user
-            for user, code in keys
-            if not self._names.list_by_user(user) and self._is_failing_app(servers, user, code)
-        )
-        return {*unnamed, *(name for user, _ in keys for name in self._names.list_by_user(user))}
-
-    def _is_failing_app(self, servers: Sequence[ServerCounters], user: str, code: str) -> bool:
-        """Return whether a user without work has had more than a few errors, but not for so long that nobody minds."""
-        is_standing = any((user, code) in server.standing_errors for server in servers)
-        is_failing = not is_standing and sum(server.errors[user, code] for server in servers) >= MIN_APP_REQUESTS
-        return not self._names.is_monitor(user) and (is_failing or user in self._active_at)
+        suspects = set[str]()
+        for server in servers:
+            for (user, code), errors in server.errors.items():
+                if errors.age_s % ZONE_STEP_S >= RECENT_ERROR_S:
+                    continue
+                if names := self._names.list_by_user(user):
+                    suspects.update(names)
+                elif self._without_work.is_failing_app(servers, (user, code), is_known=user in self._active_at):
+                    suspects.add(user)
+        return suspects
 
     def _is_continuous(self, before: ServerCounters, after: ServerCounters) -> bool:
         """Return whether a server's counts can be subtracted. If some have moved to another user, merge those users."""
@@ -148,7 +191,11 @@ class AppCounter:
         return True
 
     def _add_statements(
-        self, before: ServerCounters, after: ServerCounters, tallies: defaultdict[str, _Tally], unfinished: Counter[str]
+        self,
+        before: ServerCounters,
+        after: ServerCounters,
+        tallies: defaultdict[str, _Tally],
+        controls: Counter[tuple[str, Category]],
     ) -> int:
         """Add one server's statements to the tallies, and return how many were not an app's."""
         work = defaultdict[str, list[tuple[Totals, Totals]]](list)
@@ -159,15 +206,15 @@ class AppCounter:
             new = after.statements.get(key, _NO_TOTALS)
             if old == new:
                 continue
-            succeeded = (new.executions - new.errors) - (old.executions - old.errors)
+            succeeded = new.successes - old.successes
             name = self._names.find(client)
-            if category is Category.CONTROL:
-                unfinished[client.database] += succeeded
-            elif category is Category.COMMIT:
-                unfinished[client.database] -= succeeded
+            if category in REQUEST_CATEGORIES:
+                controls[client.database, category] += succeeded
             elif category is Category.MONITORING or (name is None and category is Category.SETUP):
                 monitoring += succeeded
-            if name is not None and category in (Category.WORK, Category.COMMIT, Category.CONTROL):
+            if name is not None:
+                tallies[name].has_connected = True
+            if name is not None and category in REQUEST_CATEGORIES:
                 tally = tallies[name]
                 tally.databases.add(client.database)
                 tally.failures += max(0, new.errors - old.errors)
@@ -178,7 +225,7 @@ class AppCounter:
 
         has_evicted = _count_rise(before, after, Category.EVICTED) > 0
         for name, pairs in work.items():
-            successes = sum((new.executions - new.errors) - (old.executions - old.errors) for old, new in pairs)
+            successes = sum(new.successes - old.successes for old, new in pairs)
             tallies[name].successes += max(0, successes)
             tallies[name].seconds += max(0.0, sum(new.seconds - old.seconds for old, new in pairs))
             has_run = any(new.last_seen > old.last_seen for old, new in pairs)
@@ -187,21 +234,46 @@ class AppCounter:
         return max(0, monitoring)
 
     def _add_errors(
-        self, servers: Sequence[ServerCounters], sessions: Sequence[Sessions], tallies: defaultdict[str, _Tally]
+        self,
+        servers: Sequence[ServerCounters],
+        sessions: Sequence[Sessions],
+        tallies: defaultdict[str, _Tally],
+        seconds: float,
     ) -> None:
-        connected = {name for each in sessions if (name := self._names.find(each.client))}
-        self._shared_errors.begin_round([name for name, tally in tallies.items() if tally.successes], self._active_at)
-        for (user, code), count in self._errors.items():
+        connected = {name for name, tally in tallies.items() if tally.has_connected}
+        for client in {each.client for each in sessions}:
+            if name := self._names.find(client):
+                connected.add(name)
+            elif not client.database:
+                connected.update(self._names.list_by_user(client.user))
+        served = [name for name, tally in tallies.items() if tally.successes]
+        committed = [name for name, tally in tallies.items() if tally.commits]
+        self._shared_errors.begin_round(served, committed, self._active_at)
+        for key, count in self._errors.items():
+            user, code = key
             names = self._names.list_by_user(user)
             if len(names) > 1:
                 failures = {name: tallies[name].failures for name in names}
-                for name, share in self._shared_errors.assign((user, code), count, failures, connected).items():
+                stopped = {self._names.find(client) for client in list_stopped_at_error(servers, key)}
+                for name, share in self._shared_errors.assign(key, count, failures, connected, stopped).items():
                     tallies[name].errors[code] += share
+                    if name not in names:
+                        self._failing_users.add(user)
             elif names:
                 tallies[names[0]].errors[code] += count
-            elif self._is_failing_app(servers, user, code):
+            elif self._without_work.is_failing_app(
+                servers, key, is_known=user in self._active_at, rate=count / seconds
+            ):
                 tallies[self._name_idle_user(user, sessions)].errors[code] += count
         self._errors.clear()
+
+    def _end_whole_user_outages(self, tallies: defaultdict[str, _Tally]) -> None:
+        """Credit a user that was judged as a whole with the first successes in any of its databases."""
+        for user in sorted(self._failing_users):
+            if successes := sum(tallies[name].successes for name in self._names.list_by_user(user)):
+                tallies[user].successes = successes
+                self._failing_users.remove(user)
+        self._failing_users &= self._active_at.keys() | tallies.keys()
 
     def _name_idle_user(self, user: str, sessions: Iterable[Sessions]) -> str:
         """Name a user with errors and no work in the summary. It may have been failing since before the window."""
@@ -209,17 +281,20 @@ class AppCounter:
         return next((each.database for each in clients if self._names.is_merged(each.database)), user)
 
     def _add_waits(
-        self, sessions: Iterable[Sessions], usual: Mapping[str, Totals], tallies: defaultdict[str, _Tally]
+        self, sessions: Iterable[Sessions], profiles: Mapping[str, StatementProfile], tallies: defaultdict[str, _Tally]
     ) -> None:
         """Count the sessions that hang. An export or a batch job is slow too, but no slower than usual."""
         for each in sessions:
-            totals = usual.get(each.digest, _NO_TOTALS)
-            name = self._names.find(each.client)
-            if each.digest and not totals.executions and (name or each.size >= MIN_HUNG_SESSIONS):
-                tally = tallies[name or each.client.user or OTHER_APPS]
+            profile = profiles.get(each.digest)
+            user, database = each.client
+            name = self._names.find(Client(user, database or profile.database) if profile else each.client)
+            if name:
+                tallies[name].open_transactions += each.transactions
+            if each.digest and profile is None and (name or each.size >= MIN_HUNG_SESSIONS):
+                tally = tallies[name or user or OTHER_APPS]
                 tally.pending += each.size
                 tally.pending_s = max(tally.pending_s, each.age_s)
-            elif name and totals.executions and each.age_s >= WAITING_RATIO * totals.seconds / totals.executions:
+            elif name and profile is not None and each.age_s >= WAITING_RATIO * profile.usual_s:
                 tallies[name].waiting += each.size
                 tallies[name].waited_s = max(tallies[name].waited_s, each.age_s)
 
@@ -258,6 +333,10 @@ def _sum_tallies(tallies: Sequence[_Tally], errors: Counter[str]) -> AppCounts:
         pending=sum(each.pending for each in tallies),
         waited_s=max(each.waited_s for each in tallies) or max(each.pending_s for each in tallies),
     )
+
+
+def _count_errors(server: ServerCounters) -> Counter[tuple[str, str]]:
+    return Counter({key: errors.total for key, errors in server.errors.items()})
 
 
 def _count_rise(before: ServerCounters, after: ServerCounters, category: Category) -> int:

@@ -24,19 +24,16 @@ class AppNames:
         self._names: defaultdict[str, dict[str, str]] = defaultdict(dict)  # by user, then database
         self._owners: dict[str, str] = {}  # the first user of each database
         self._merged: set[str] = set()  # databases
-        self._monitors: set[str] = set()  # users that read system tables, or belong to a console
 
     def learn(self, servers: Iterable[ServerCounters]) -> None:
         """Name the clients that are new. Where two could take a database's name, the busier one does."""
-        if len(self._names) + len(self._owners) + len(self._monitors) > 2 * MAX_ROWS:
-            for known in (self._names, self._owners, self._merged, self._monitors):
+        if len(self._names) + len(self._owners) > 2 * MAX_ROWS:
+            for known in (self._names, self._owners, self._merged):
                 known.clear()
         executions = dict[Client, int]()
         for server in servers:
             for (client, category), totals in server.statements.items():
-                if category in (Category.MONITORING, Category.POLL, Category.CHECK):
-                    self._monitors.add(client.user)
-                elif category is Category.WORK and client.user and client.database not in self._names[client.user]:
+                if category is Category.WORK and client.user and client.database not in self._names[client.user]:
                     executions[client] = executions.get(client, 0) + totals.executions
         executions = {client: count for client, count in executions.items() if count >= MIN_APP_REQUESTS}
         for user, database in executions:
@@ -50,7 +47,8 @@ class AppNames:
                 self._names[client.user][client.database] = client.database
 
     def _is_named_by_database(self, client: Client) -> bool:
-        return bool(client.database) and (client.user == DEFAULT_USER or len(self._names[client.user]) > 1)
+        databases = self._names[client.user].keys() - {""}
+        return bool(client.database) and (client.user == DEFAULT_USER or len(databases) > 1)
 
     def is_merged(self, database: str) -> bool:
         return database in self._merged
@@ -74,6 +72,3 @@ class AppNames:
     def list_by_user(self, user: str) -> list[str]:
         """Return the apps in which a user has done work."""
         return sorted(set(self._names.get(user, {}).values()))
-
-    def is_monitor(self, user: str) -> bool:
-        return user in self._monitors

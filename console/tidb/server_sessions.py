@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import reduce
 
-from .app_queries import MAX_DIGESTS, ServerCounters, Totals, read_counters, read_latencies
+from .app_queries import CounterReader, ServerCounters, StatementProfile, read_profiles
 from .sql_pool import SqlSession
 
 ENDPOINT_LOGINS_PER_SERVER = 2
@@ -16,6 +18,9 @@ OpenSession = Callable[[str | None], Awaitable[SqlSession | None]]
 class ServerSessions:
     """Connects to each server directly, and through the endpoint to those that it cannot reach.
 
+    A direct connection is known by the name that the cluster gives its server. One through the endpoint is known only
+    by what the server says about itself, which two servers can share.
+
     Args:
         open_session: Logs in at the named server, or at the endpoint for None. It returns None if it cannot,
             and its errors reach the caller of `connect`.
@@ -23,6 +28,7 @@ class ServerSessions:
 
     def __init__(self, open_session: OpenSession) -> None:
         self._open_session = open_session
+        self._reader = CounterReader()
         self._direct: dict[str, SqlSession] = {}  # by server name
         self._proxied: list[SqlSession] = []
 
@@ -51,26 +57,23 @@ class ServerSessions:
 
     async def poll(self) -> list[ServerCounters]:
         """Return the counters of each server that responds. Failed and duplicate connections are closed."""
-        responses = (await self._read_by_server()).values()
+        responses = await self._read_by_server()
         kept = {id(session) for session, _ in responses}
         self._close([session for session in self._list_sessions() if id(session) not in kept])
         return [counters for _, counters in responses]
 
-    async def read_usual(self, digests: Collection[str]) -> dict[str, Totals]:
-        """Return the totals of these statements on all servers that respond."""
+    async def read_profiles(self, digests: Sequence[str]) -> dict[str, StatementProfile]:
+        """Return the profiles of these statements, combined from all servers that respond."""
 
-        async def read(session: SqlSession) -> Mapping[str, Totals]:
+        async def read(session: SqlSession) -> Mapping[str, StatementProfile]:
             with contextlib.suppress(Exception):  # The driver can raise any exception on malformed input.
-                return await read_latencies(session, list(digests)[:MAX_DIGESTS])
+                return await read_profiles(session, digests)
             self._close([session])
             return {}
 
         responses = await asyncio.gather(*map(read, self._list_sessions()))
-        totals = {digest: [each[digest] for each in responses if digest in each] for digest in digests}
-        return {
-            digest: Totals(sum(each.executions for each in parts), seconds=sum(each.seconds for each in parts))
-            for digest, parts in totals.items()
-        }
+        profiles = {digest: [each[digest] for each in responses if digest in each] for digest in digests}
+        return {digest: reduce(StatementProfile.combine, parts) for digest, parts in profiles.items() if parts}
 
     async def quit(self) -> None:
         """Log out, so that the servers do not log aborted connections."""
@@ -79,15 +82,17 @@ class ServerSessions:
                 await session.connection.ensure_closed()
         self._close(self._list_sessions())
 
-    async def _read_by_server(self) -> dict[str, tuple[SqlSession, ServerCounters]]:
-        sessions = self._list_sessions()
-        results = await asyncio.gather(*map(read_counters, sessions), return_exceptions=True)
-        responses = dict[str, tuple[SqlSession, ServerCounters]]()
-        for session, result in zip(sessions, results, strict=True):
-            if isinstance(result, ServerCounters):
-                responses.setdefault(result.server, (session, result))
-            else:
+    async def _read_by_server(self) -> list[tuple[SqlSession, ServerCounters]]:
+        sessions = [*self._direct.items(), *(("", session) for session in self._proxied)]
+        results = await asyncio.gather(*(self._reader.read(each) for _, each in sessions), return_exceptions=True)
+        responses = []
+        seen = set[str]()
+        for (name, session), result in zip(sessions, results, strict=True):
+            if not isinstance(result, ServerCounters):
                 self._close([session])
+            elif name or result.server not in seen:
+                seen.add(result.server)
+                responses.append((session, replace(result, server=f"{name} {result.server}")))
         return responses
 
     def _list_sessions(self) -> list[SqlSession]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections import Counter
 from collections.abc import Callable
+from itertools import cycle, islice
 from random import Random
 
 import msgspec
@@ -16,12 +17,12 @@ from console.model.sql.app_traffic import APPS_KIND, MAX_APPS, OTHER_APPS, AppRo
 from console.model.sql.sql_evidence import SQL_MONITOR
 from console.monitor.state import fold
 from console.tidb.app_counter import SUMMARY_DISABLED, AppCounter
-from console.tidb.app_queries import Category, Client, ServerCounters, Sessions, Totals
+from console.tidb.app_queries import Category, Client, Errors, ServerCounters, Sessions, StatementProfile, Totals
 
 POLL_S = 2.0
 SHOP = Client("shop", "shop")
 BILLING = Client("billing", "billing")
-QUICK = {"insert": Totals(100, seconds=0.5)}
+QUICK = {"insert": StatementProfile(100, 0.5, 0.001, 0.01)}
 
 
 class Tidb:
@@ -33,22 +34,36 @@ class Tidb:
         self.ever_down: set[str] = set()
         self.usual = QUICK
         self._counter = AppCounter()
+        self._first_error_at: dict[tuple[str, str], float] = {}
 
     def run(self, client: Client, count: int = 1, category: Category = Category.WORK, *, errors: int = 0) -> None:
         statements = self.servers[0].statements
-        old = statements.get((client, category), Totals())
-        statements[client, category] = Totals(old.executions + count, old.errors + errors, 0.0, int(self.cluster.t))
+        new = Totals(count, errors, 0.0, int(self.cluster.t), int(self.cluster.t))
+        statements[client, category] = (
+            new.combine(statements[client, category]) if (client, category) in statements else new
+        )
 
     def fail(self, client: Client, code: str = "1142", count: int = 1) -> None:
-        self.servers[1].errors[client.user, code] += count
+        if count:
+            key = client.user, code
+            span_s = int(self.cluster.t - self._first_error_at.setdefault(key, self.cluster.t))
+            self.servers[1].errors[key] = Errors(self.servers[1].errors.get(key, Errors()).total + count, span_s, 60)
+
+    def add_old_errors(self, client: Client, code: str, count: int, age_s: int) -> None:
+        self._first_error_at[client.user, code] = self.cluster.t - age_s
+        self.fail(client, code, count)
+
+    def restart_console(self) -> None:
+        self._counter = AppCounter()
+        self.cluster = Cluster(t=self.cluster.t)
 
     def evict(self, client: Client, count: int) -> None:
         totals = self.servers[0].statements[client, Category.WORK]
         self.servers[0].statements[client, Category.WORK] = totals._replace(executions=totals.executions - count)
         self.run(Client("", ""), count, Category.EVICTED)
 
-    def connect(self, client: Client, digest: str = "", age_s: int = 0) -> None:
-        self.servers[0].sessions.append(Sessions(client, digest, 1, age_s))
+    def connect(self, client: Client, digest: str = "", age_s: int = 0, transactions: int = 0) -> None:
+        self.servers[0].sessions.append(Sessions(client, digest, 1, age_s, transactions))
 
     def poll(self) -> AppRound:
         t = self.cluster.t + POLL_S
@@ -88,7 +103,8 @@ def test_small_app_is_down_after_ten_seconds_and_until_its_first_success() -> No
 
 
 def fail_in_transaction(tidb: Tidb, reads: int) -> None:
-    tidb.run(BILLING, 2, Category.CONTROL)
+    tidb.run(BILLING, 1, Category.BEGIN)
+    tidb.run(BILLING, 1, Category.ROLLBACK)
     tidb.run(BILLING, reads)
     tidb.fail(BILLING)
 
@@ -101,6 +117,16 @@ HARMLESS = {
     "fails once": lambda tidb, t: t or tidb.fail(BILLING, count=2),
     "runs a new export": lambda tidb, t: tidb.connect(BILLING, "export", t),
     "serves reads beside a failing transaction": lambda tidb, _: fail_in_transaction(tidb, reads=5),
+    "rolls back every read, of which half fail": lambda tidb, _: (
+        tidb.run(BILLING),
+        tidb.fail(BILLING),
+        tidb.run(BILLING, 2, Category.ROLLBACK),
+    ),
+    "reads in one endless transaction": lambda tidb, _: (
+        tidb.run(BILLING),
+        tidb.fail(BILLING),
+        tidb.connect(BILLING, transactions=1),
+    ),
     "commits other transactions": lambda tidb, _: (fail_in_transaction(tidb, 1), tidb.run(BILLING, 1, Category.COMMIT)),
 }
 OUTAGES = {
@@ -109,6 +135,10 @@ OUTAGES = {
     "passes only its pool's checks": lambda tidb, _: (tidb.run(BILLING, 9, Category.SETUP), tidb.fail(BILLING)),
     "reads before each transaction fails": lambda tidb, _: fail_in_transaction(tidb, reads=2),
     "waits in its only session": lambda tidb, t: tidb.connect(BILLING, "insert", t + 1),
+    "reconnects, reads and hangs without a BEGIN": lambda tidb, _: (
+        tidb.run(BILLING),
+        tidb.connect(BILLING, "insert", 2, transactions=1),
+    ),
     "tries every few seconds": lambda tidb, t: t % 6 or tidb.fail(BILLING),
 }
 
@@ -124,7 +154,7 @@ def test_app_is_down_only_if_it_keeps_trying_and_gets_nothing(name: str) -> None
 @pytest.mark.parametrize(("usual_s", "down"), [(0.5, ["billing"]), (20.0, [])])
 def test_session_waits_only_if_its_statement_is_usually_much_faster(usual_s: float, down: list[str]) -> None:
     tidb = start(SHOP, BILLING)
-    tidb.usual = {"report": Totals(5, seconds=5 * usual_s)}
+    tidb.usual = {"report": StatementProfile(5, 5 * usual_s, usual_s, usual_s)}
     assert tidb.repeat(30, lambda t: tidb.connect(BILLING, "report", t + 1)) == down
 
 
@@ -193,7 +223,10 @@ def test_evictions_do_not_hide_an_app_whose_statements_all_fail() -> None:
 
 def test_idle_app_with_a_recent_error_is_a_suspect() -> None:
     tidb = start(SHOP, BILLING)
-    tidb.servers[1].recent_errors = {("shop", "1062"), ("billing", "1142"), ("visitor", "1045")}
+    tidb.servers[1].errors = dict.fromkeys(
+        [("shop", "1062"), ("billing", "1142"), ("visitor", "1045")], Errors(1, 0, 3601)
+    )
+    tidb.poll()
     tidb.run(SHOP)
     assert tidb.poll().suspects == ("billing",)
 
@@ -246,8 +279,9 @@ def test_standing_errors_of_a_shared_user_do_not_go_to_an_app_that_stops() -> No
 def test_monitors_and_long_forgotten_clients_are_not_apps() -> None:
     exporter = Client("exporter", "")
     forgotten = Client("old", "")
-    tidb = start(SHOP)
-    tidb.servers[1].standing_errors.add(("old", "1045"))
+    tidb = Tidb()
+    tidb.add_old_errors(forgotten, "1045", count=3600, age_s=7200)
+    tidb.repeat(6, lambda _: tidb.run(exporter, 3, Category.MONITORING))
 
     def step(_: int) -> None:
         tidb.run(exporter, 3, Category.MONITORING)
@@ -256,6 +290,77 @@ def test_monitors_and_long_forgotten_clients_are_not_apps() -> None:
         tidb.fail(BILLING, "1045")  # It has failed since before the summary's window opened.
 
     assert tidb.repeat(20, step) == ["billing"]
+
+
+@pytest.mark.parametrize(("old_errors", "per_round"), [(1, 1), (1, 20), (18_000, 20)])
+def test_errors_of_yesterday_do_not_hide_an_app(old_errors: int, per_round: int) -> None:
+    tidb = Tidb()
+    tidb.add_old_errors(BILLING, "1045", old_errors, age_s=86_400)
+    assert tidb.repeat(20, lambda _: tidb.fail(BILLING, "1045", per_round)) == ["billing"]
+
+
+@pytest.mark.parametrize(("database", "is_repeated"), [("billing", False), ("billing", True), ("", False)])
+def test_app_that_reads_metadata_when_it_connects_is_no_monitor(database: str, is_repeated: bool) -> None:
+    tidb = start(SHOP)
+
+    def step(t: int) -> None:
+        if is_repeated or not t:
+            tidb.run(Client("billing", database), 10, Category.MONITORING)
+        tidb.fail(BILLING, "1146", 5)
+
+    assert tidb.repeat(12, step) == ["billing"]
+
+
+@pytest.mark.parametrize("is_executed", [False, True])
+@pytest.mark.parametrize("broken", [0, 1, 16])
+def test_user_with_many_quiet_databases_is_judged_as_a_whole(broken: int, is_executed: bool) -> None:
+    tenants = [Client("saas", f"tenant{number}") for number in range(16)]
+    tidb = Tidb()
+    for tenant in tenants:
+        tidb.run(tenant, 6)
+    turns = cycle(tenants)
+
+    def step(failing: list[Client]) -> None:
+        for tenant in islice(turns, 3):
+            if tenant in failing:
+                tidb.fail(tenant)
+            if is_executed or tenant not in failing:
+                tidb.run(tenant, errors=int(tenant in failing))
+
+    tidb.repeat(60, lambda _: step([]))
+    assert tidb.repeat(14, lambda _: step(tenants[:broken])) == (["saas"] if broken == len(tenants) else [])
+    assert tidb.repeat(2, lambda _: step([])) == []
+
+
+@pytest.mark.parametrize(("failing_s", "down"), [(60, ["billing"]), (20, [])])
+def test_new_console_names_the_app_of_a_shared_user_that_stopped_when_the_errors_began(
+    failing_s: int, down: list[str]
+) -> None:
+    shop = Client("app", "shop")
+    billing = Client("app", "billing")
+    tidb = start(shop, billing)
+    tidb.repeat(60 - failing_s, lambda _: tidb.run(shop, 100))
+
+    def step(_: int) -> None:
+        tidb.run(shop, 100)
+        tidb.fail(billing)
+        tidb.connect(billing)
+
+    tidb.repeat(failing_s, step)
+    tidb.restart_console()
+    assert tidb.repeat(14, step) == down
+
+
+def test_session_without_a_database_waits_in_that_of_its_statement() -> None:
+    tidb = start(Client("app", "shop"), Client("app", "billing"))
+    tidb.usual = {"insert": QUICK["insert"]._replace(database="billing")}
+    assert tidb.repeat(12, lambda t: tidb.connect(Client("app", ""), "insert", t + 1)) == ["billing"]
+
+
+def test_earlier_outage_does_not_make_a_hung_statement_look_usual() -> None:
+    tidb = start(SHOP, BILLING)
+    tidb.usual = {"insert": StatementProfile(executions=30, seconds=160.1, min_s=0.002, max_s=40.0)}
+    assert tidb.repeat(12, lambda t: tidb.connect(BILLING, "insert", t + 1)) == ["billing"]
 
 
 def test_person_at_a_prompt_is_no_app() -> None:

@@ -14,7 +14,8 @@ SERVERS = ["a", "b", "c"]
 
 
 class Network:
-    def __init__(self, reachable: str, proxy_order: str) -> None:
+    def __init__(self, reachable: str, proxy_order: str, *, has_equal_ids: bool = False) -> None:
+        self._has_equal_ids = has_equal_ids
         self.opened: list[SqlSession] = []
         self._reachable = reachable
         self._proxy_order = cycle(proxy_order)
@@ -23,9 +24,16 @@ class Network:
         if server is not None and server not in self._reachable:
             return None
         name = server or next(self._proxy_order)
-        cursor = AsyncMock(fetchall=AsyncMock(return_value=[("server", name, "4000", "", 1, 0, 0, 0, 0)]))
+        # The host names are equal, as in security enhanced mode.
+        row = ("server", "localhost", "4000", str(self._build_connection_id(name)), 1, 0, 0, 0, 0, 0)
+        cursor = AsyncMock(fetchall=AsyncMock(return_value=[row]))
         self.opened.append(SqlSession(name, Mock(cursor=AsyncMock(return_value=cursor), ensure_closed=AsyncMock())))
         return self.opened[-1]
+
+    def _build_connection_id(self, server: str) -> int:
+        server_id = 0 if self._has_equal_ids else ord(server)
+        number = len(self.opened)
+        return server_id << 41 | number << 1 | 1 if number % 2 else server_id << 21 | number << 1
 
     def list_open(self) -> list[str]:
         return sorted(session.host for session in self.opened if session.connection is not None)
@@ -40,7 +48,7 @@ async def test_each_server_keeps_one_connection(reachable: str, proxy_order: str
     sessions = ServerSessions(network.open_session)
     await sessions.connect(SERVERS)
 
-    assert sorted(each.server for each in await sessions.poll()) == [f"{name}:4000" for name in polled]
+    assert len({each.server for each in await sessions.poll()}) == len(polled)
     assert (network.list_open(), len(network.opened)) == (list(polled), logins)
     await sessions.quit()
     assert network.list_open() == []
@@ -55,3 +63,9 @@ async def test_failed_connection_is_closed_and_only_it_is_opened_again() -> None
     assert len(await sessions.poll()) == len(sessions) == 2
     await sessions.connect(SERVERS)
     assert (network.list_open(), len(network.opened)) == (SERVERS, 4)
+
+
+async def test_direct_connections_are_distinct_even_if_the_servers_describe_themselves_alike() -> None:
+    sessions = ServerSessions(Network("abc", "a", has_equal_ids=True).open_session)
+    await sessions.connect(SERVERS)
+    assert len({each.server for each in await sessions.poll()}) == 3

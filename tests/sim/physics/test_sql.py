@@ -148,24 +148,24 @@ async def test_summary_omits_statements_that_fail_before_they_run(world: World) 
     with pytest.raises(SqlError, match="1045"):
         Client(world, "tidb0", APP_LOGIN)
 
-    await console.query(app_queries.read_counters)
-    counters = await console.query(app_queries.read_counters)
+    await console.query(app_queries.CounterReader().read)
+    counters = await console.query(app_queries.CounterReader().read)
     assert {(client.user, category): each.executions for (client, category), each in counters.statements.items()} == {
-        ("shop", Category.CONTROL): 1,
+        ("shop", Category.BEGIN): 1,
         ("shop", Category.WORK): 1,
         ("shop", Category.COMMIT): 1,
         ("shop", Category.SETUP): 1,
         ("root", Category.MONITORING): 1,
         ("root", Category.POLL): 1,
     }
-    assert counters.errors == {("shop", "1142"): 1, ("shop", "1045"): 1}
-    assert not (await Client(world, "tidb1").query(app_queries.read_counters)).statements
+    assert {key: each.total for key, each in counters.errors.items()} == {("shop", "1142"): 1, ("shop", "1045"): 1}
+    assert not (await Client(world, "tidb1").query(app_queries.CounterReader().read)).statements
 
 
 async def test_waiting_statement_has_a_digest_whose_history_survives_a_rollover(world: World) -> None:
     app, console = Client(world, "tidb0", APP_LOGIN), Client(world, "tidb0")
     app.execute(INSERT, 1, "book")
-    before = await console.query(app_queries.read_counters)
+    before = await console.query(app_queries.CounterReader().read)
     world.sql.servers["tidb0"].counters.by_user.windows[-1].began -= WINDOW_S
     console.execute("BEGIN")
     console.execute(INSERT, 1, "locked")
@@ -173,12 +173,14 @@ async def test_waiting_statement_has_a_digest_whose_history_survives_a_rollover(
     blocked.send(None)
     world.advance(world.now + 2.5)
 
-    after = await console.query(app_queries.read_counters)
+    after = await console.query(app_queries.CounterReader().read)
     (waiting,) = after.sessions
     assert (waiting.client, waiting.size, waiting.age_s) == (APP_LOGIN, 1, 2)
     assert (APP_LOGIN, Category.WORK) in before.statements.keys() - after.statements.keys()
-    assert (await console.query(app_queries.read_latencies, [waiting.digest]))[waiting.digest].executions == 2
-    assert Category.CHECK not in {each for _, each in (await console.query(app_queries.read_counters)).statements}
+    assert (await console.query(app_queries.read_profiles, [waiting.digest]))[waiting.digest].executions == 2
+    assert Category.CHECK not in {
+        each for _, each in (await console.query(app_queries.CounterReader().read)).statements
+    }
     blocked.close()
 
 

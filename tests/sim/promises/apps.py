@@ -31,6 +31,24 @@ _CAUSES = {
 }
 
 
+class Driver(NamedTuple):
+    """What a driver and its pool send besides the app's statements. The habits are those in `real_drivers.json.gz`."""
+
+    on_connect: tuple[str, ...] = ()
+    on_borrow: tuple[str, ...] = ()
+    is_autocommit: bool = True  # Otherwise, every request is a transaction without a BEGIN.
+    is_pooled: bool = True
+
+
+DRIVERS = (
+    Driver(),  # Go's database/sql, and Sequelize
+    Driver(on_connect=("SET autocommit = 0",), is_autocommit=False),  # HikariCP
+    Driver(on_borrow=("SELECT 1 FROM DUAL",)),  # Druid
+    Driver(on_connect=("SHOW VARIABLES LIKE 'sql_mode'", "SET autocommit = 0"), is_autocommit=False),  # SQLAlchemy
+    Driver(on_connect=("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",), is_pooled=False),  # Django
+)
+
+
 class App(NamedTuple):
     """An app whose SQL user and database have its name."""
 
@@ -38,6 +56,7 @@ class App(NamedTuple):
     connections: int
     think_s: tuple[float, float]
     request: str  # write, transaction, or mixed for a read or a write
+    driver: Driver = Driver()
 
     @property
     def login(self) -> Login:
@@ -51,6 +70,8 @@ class App(NamedTuple):
         """Return the statements of one request, each with its values."""
         row = rng.randrange(ROWS)
         write, read = (WRITE.format(self.table), ("order", row)), (READ.format(self.table), (row,))
+        if not self.driver.is_autocommit:
+            return [read, write, ("COMMIT",)] if self.request == "transaction" else [write, ("COMMIT",)]
         if self.request == "transaction":
             return [("BEGIN",), read, write, ("COMMIT",)]
         return [rng.choice((write, read)) if self.request == "mixed" else write]

@@ -26,7 +26,7 @@ from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tidb import TidbStatusPort
 from console.tikv import timestamp_client
 
-from .apps import APPS, FAILING_SHARE, READ, SHOP, App, AppEvents
+from .apps import APPS, DRIVERS, FAILING_SHARE, READ, SHOP, App, AppEvents
 from .history import ClientRequest, History
 from .lab import SharedLab
 from .network import CLOSING_STATES
@@ -55,7 +55,8 @@ class AppClients:
         self._setup = setup
         self._rng = world.kernel.chance("app")
         self._scan_seconds = Counter()  # by TiDB process and store
-        self._apps = [SHOP, *(APPS[name] for name in setup.other_apps)]
+        drivers = world.kernel.chance("drivers")
+        self._apps = [SHOP, *(APPS[name]._replace(driver=drivers.choice(DRIVERS)) for name in setup.other_apps)]
         for app in self._apps[1:]:
             world.sql.shared.catalog.create_table(app.table)
 
@@ -74,7 +75,10 @@ class AppClients:
         while True:
             if app.name not in self._events.stopped:
                 with contextlib.suppress(SqlError, TimeoutError):
-                    await self._use_connection(app, await self._log_in(app))
+                    if not app.driver.is_pooled:
+                        await self._think(app)
+                    if await self._use_connection(app, await self._log_in(app)):
+                        continue
             await asyncio.sleep(self._setup.client_backoff_s)
 
     async def _log_in(self, app: App) -> TidbSession:
@@ -91,28 +95,37 @@ class AppClients:
         self._failed_connections.remove(attempt)
         return session
 
-    async def _use_connection(self, app: App, session: TidbSession) -> None:
-        await self._think(app)
+    async def _use_connection(self, app: App, session: TidbSession) -> bool:
+        """Send requests, and return whether the app has closed the connection only because it has no pool."""
+        if app.driver.is_pooled:
+            await self._think(app)
+        setup = app.driver.on_connect
         while app.name not in self._events.stopped | self._world.sql.shared.users_with_wrong_password:
-            statement = asyncio.create_task(self._send_request(app, session))
+            statement = asyncio.create_task(self._send_request(app, session, setup))
+            setup = ()
             self._statements.add(statement)
             await asyncio.wait([statement], timeout=self._setup.client_timeout_s)
             if not statement.done():  # TiDB finishes a statement even if its client has given up.
                 statement.add_done_callback(lambda _: setattr(session.connection, "is_closed", True))
-                return
+                return False
             request = statement.result()
             if request.has_failed and (app is SHOP or not request.is_server_error):
                 break
+            if not app.driver.is_pooled:
+                session.connection.is_closed = True
+                return True
             await self._think(app)
         session.connection.is_closed = True
+        return False
 
-    async def _send_request(self, app: App, session: TidbSession) -> ClientRequest:
+    async def _send_request(self, app: App, session: TidbSession, setup: tuple[str, ...]) -> ClientRequest:
         def execute(*statement) -> Coroutine:
             return run_on_event_loop(self._world.sql.execute(session, *statement), lambda: None, asyncio.sleep)
 
         statements = app.draw_request(self._rng)
         if app.name in self._events.with_failing_query and self._rng.random() < FAILING_SHARE:
             statements = [(READ.format(f"{app.name}.missing"), (0,))]
+        statements[:0] = [(text,) for text in (*setup, *app.driver.on_borrow)]
         request = ClientRequest(self._world.now, app=app.name)
         self._requests.append(request)
         try:

@@ -106,6 +106,8 @@ class SqlLayer:
             with session.track_statement(text, table_name):
                 if table_name:
                     await session.wait_for_quota()
+                    if not session.is_autocommit and session.began_at is None:
+                        await session.begin()
                 rows = await handler(statement)
                 await TimelineWait(session.latency_s)
         except SqlError as error:

@@ -71,6 +71,7 @@ class TidbSession:
         self.digest = ""  # of the running statement
         self.state_since = shared.pd.kernel.now  # when it became busy or idle
         self.lock_wait_timeout_s = LOCK_WAIT_TIMEOUT_S
+        self.is_autocommit = True
         self.began_at: float | None = None  # of the open transaction
         self.latency_s = 0.0  # network and disk time of the current statement, which the caller waits for at its end
         self._server = connection.server

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-import time
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache, reduce
+from functools import lru_cache
 from typing import Any
 
 from msgspec import Struct
@@ -19,6 +18,7 @@ from .tables import Table
 
 Rows = list[tuple[Any, ...]]
 HISTORY_S = 3600
+NEW_STATEMENT_S = 3
 _TABLE = r"(?P<table>[\w`.]+)"
 
 
@@ -69,7 +69,12 @@ async def _set_lock_wait_timeout(statement: Statement) -> None:
     statement.session.lock_wait_timeout_s = float(statement.match[1])
 
 
-@_answers(r"SET SESSION |CREATE DATABASE |SELECT tidb_partition_id ")
+@_answers("SET autocommit = 0")
+async def _disable_autocommit(statement: Statement) -> None:
+    statement.session.is_autocommit = False
+
+
+@_answers(r"SHOW VARIABLES |SET SESSION |CREATE DATABASE |SELECT tidb_partition_id ")
 @_answers(r"SELECT DISTINCT .*session_connect_attrs|SELECT LOWER\(schema_name\) ")
 @_answers(r"SELECT /\*.*information_schema\.(?:cluster_processlist|ddl_jobs)")
 async def _return_no_rows(_statement: Statement) -> None:
@@ -124,6 +129,7 @@ def _decode_account(value: bytes) -> tuple[int, ...]:
     return tuple(map(int, value.split(b",")))
 
 
+@_answers("SELECT 1 FROM DUAL")
 @_answers(rf"SELECT 1 AS \w+(?: FROM {_TABLE})?")
 async def _select_one(statement: Statement) -> Rows:
     if statement.table_name:
@@ -198,33 +204,33 @@ async def _count_by_user(statement: Statement) -> Rows:
     session = statement.session
     server = session.connection.server
     summary = server.counters.by_user
-    rows: Rows = [("server", server.name, str(SQL_PORT), "", 1, 0, 0, 0, 0)]
+    rows: Rows = [("server", server.name, str(SQL_PORT), "0", 1, 0, 0, 0, 0, 0)]
 
     window = summary.windows[-1]
     groups = defaultdict[tuple[str, str, str], StatementTotals](StatementTotals)
     for key, totals in window.statements.items():
         groups[key.user, key.database, key.category].add(totals)
     for group, totals in groups.items():
-        times = map(_format_time, (totals.last_seen, window.began))
+        times = map(int, (totals.first_seen, totals.last_seen, window.began))
         rows.append(("statements", *group, totals.executions, totals.errors, int(totals.seconds * 1e9), *times))
 
     for (user, number), errors in summary.errors.items():
         age_s = int(session.shared.pd.kernel.get_wall_time() - errors.last_seen)
         rows.append(
-            ("errors", user, "", str(number), errors.count, int(errors.last_seen - errors.first_seen), age_s, 0, 0)
+            ("errors", user, "", str(number), errors.count, int(errors.last_seen - errors.first_seen), age_s, 0, 0, 0)
         )
 
     ages = defaultdict[tuple[str, str, str], list[int]](list)
+    transactions = Counter[tuple[str, str, str]]()
     for other in session.shared.sessions:
         if other is not session and other.connection.server is server and other.connection.is_open:
             age_s = int(session.shared.pd.kernel.now - other.state_since)
-            ages[*other.login, other.digest if age_s else ""].append(age_s)
-    return rows + [("sessions", *group, len(each), max(each), 0, 0, 0) for group, each in ages.items()]
-
-
-def _format_time(unix_time: float) -> int:
-    """Return a timestamp as MySQL converts it to a number."""
-    return reduce(lambda digits, part: 100 * digits + part, time.gmtime(unix_time)[:6])
+            group = (other.login.user, other.login.database, other.digest if age_s else "")
+            ages[group].append(age_s)
+            transactions[group] += other.began_at is not None and age_s <= NEW_STATEMENT_S
+    return rows + [
+        ("sessions", *group, len(each), max(each), transactions[group], 0, 0, 0) for group, each in ages.items()
+    ]
 
 
 @_answers(r"SELECT /\*.*?\*/ digest, SUM\(exec_count\)")
@@ -234,10 +240,10 @@ async def _sum_latencies(statement: Statement) -> Rows:
     digests = defaultdict[str, StatementTotals](StatementTotals)
     for window in session.connection.server.counters.by_user.windows:
         for key, totals in window.statements.items():
-            is_selected = key.digest in statement.values and key.category in ("work", "commit", "control")
+            is_selected = key.digest in statement.values and key.category in ("work", "begin", "commit", "rollback")
             if is_selected and window.began + WINDOW_S >= oldest_end:
                 digests[key.digest].add(totals)
-    return [(digest, totals.executions, totals.seconds) for digest, totals in digests.items()]
+    return [(digest, each.executions, each.seconds, each.min_s, each.max_s, None) for digest, each in digests.items()]
 
 
 @_answers("SHOW GRANTS")

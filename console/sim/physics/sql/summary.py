@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 import re
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
@@ -13,12 +14,13 @@ WINDOW_S = 1800  # the default `tidb_stmt_summary_refresh_interval`
 KEPT_WINDOWS = 3  # The console reads only the last hour.
 # The first match wins, as in the console's query.
 _CATEGORIES = {
+    "begin": r"^BEGIN",
     "commit": r"^COMMIT",
-    "control": r"^BEGIN|^ROLLBACK",
+    "rollback": r"^ROLLBACK",
     "poll": r"information_schema\.client_errors_summary_by_user",
     "check": r"chaos_console_check_\w",  # `\w` skips the prefix literal in the latency query
     "monitoring": r"^SHOW |chaos_console_|(?i:information_schema|performance_schema|mysql)\.",
-    "work": r"^(?:INSERT|UPDATE) | FROM ",
+    "work": r"^(?:INSERT|UPDATE) | FROM (?!DUAL)",
 }
 
 
@@ -34,12 +36,18 @@ class StatementTotals:
     executions: int = 0  # including the failed ones
     errors: int = 0
     seconds: float = 0.0
-    last_seen: float = 0.0  # Unix time at which the latest execution started
+    min_s: float = math.inf
+    max_s: float = 0.0
+    first_seen: float = math.inf  # Unix time at which the first execution started
+    last_seen: float = 0.0
 
     def add(self, other: StatementTotals) -> None:
         self.executions += other.executions
         self.errors += other.errors
         self.seconds += other.seconds
+        self.min_s = min(self.min_s, other.min_s)
+        self.max_s = max(self.max_s, other.max_s)
+        self.first_seen = min(self.first_seen, other.first_seen)
         self.last_seen = max(self.last_seen, other.last_seen)
 
 
@@ -67,7 +75,10 @@ class UserSummary:
         """Count a finished statement. As in TiDB, the first one after a window's end opens the next window."""
         if ended >= self.windows[-1].began + WINDOW_S:
             self.windows.append(SummaryWindow(ended // WINDOW_S * WINDOW_S))
-        self.windows[-1].statements[key].add(StatementTotals(1, int(has_failed), ended - began, began))
+        seconds = ended - began
+        self.windows[-1].statements[key].add(
+            StatementTotals(1, int(has_failed), seconds, seconds, seconds, began, began)
+        )
 
     def add_error(self, user: str, number: int, now: float) -> None:
         totals = self.errors.setdefault((user, number), ErrorTotals(now))
