@@ -35,7 +35,7 @@ from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVER
 from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT
 from console.ui.formatting import SteadyFigures, format_seconds
 from console.ui.status_labels import choose_impact_tone
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, cut, join_parts, line, measure_width, pad
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, count_cells, cut, join_parts, line, measure_width, pad
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
@@ -82,6 +82,14 @@ class Figure(NamedTuple):
     digits: str  # The formatted seconds, or `UNKNOWN_FIGURE`.
     caption: str
     style: str
+
+    @property
+    def unit(self) -> Span:
+        return ("" if self.digits == UNKNOWN_FIGURE else " s", self.style)
+
+    @property
+    def caption_style(self) -> str:
+        return "dim" if self.style == "dim" else "t"
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
@@ -280,6 +288,39 @@ def _choose_bar_scale(longest_s: float) -> float:
     return longest_s
 
 
+def _draw_figure(figure: Figure, width: int) -> list[Line]:
+    """Draw large digits with the caption below them."""
+    top, middle, bottom = draw_large_digits(figure.digits, figure.style)
+    lines = [top, (*middle, figure.unit), bottom, line((figure.caption, figure.caption_style))]
+    return [pad(cut(each, width - 1), width) for each in lines]
+
+
+def _draw_short_figure(figure: Figure, width: int) -> list[Line]:
+    """Draw large digits with the caption beside them. If that exceeds `width`, its last word gets its own line."""
+    top, middle, bottom = draw_large_digits(figure.digits, figure.style)
+    first_words = figure.caption
+    last_word = ""
+    if measure_width(middle) + count_cells(f" {figure.caption}") > width and " " in figure.caption:
+        first_words, _, last_word = figure.caption.rpartition(" ")
+    return [
+        line(*top, figure.unit),
+        line(*middle, (f" {first_words}", figure.caption_style)),
+        line(*bottom, (f" {last_word}", figure.caption_style)),
+    ]
+
+
+def _draw_short_figures(left: Figure, right: Figure, columns: int) -> list[Line]:
+    """Draw two figures in the height of their digits. Return no lines if a caption would be cut."""
+    left_lines = _draw_short_figure(left, columns // 2 - 1)
+    right_lines = _draw_short_figure(right, columns // 2)
+    min_left_width = max(map(measure_width, left_lines)) + 1
+    max_left_width = columns - max(map(measure_width, right_lines))
+    if min_left_width > max_left_width:
+        return []
+    left_width = max(min_left_width, min(columns // 2, max_left_width))
+    return [(*pad(first, left_width), *second) for first, second in zip(left_lines, right_lines, strict=True)]
+
+
 class DetectionTimer(Pane):
     """Shows the detection time and client impact of each active fault or incident, or else the server usage."""
 
@@ -325,14 +366,15 @@ class DetectionTimer(Pane):
     def _draw_with_figures(self, record: FaultRecord, columns: int) -> list[Line]:
         """Draw detection time and client impact side by side, with the other timings on the right or below."""
         if self.body_height == DIGIT_ROWS:
-            return self._draw_both_figures(record, columns // 2)
+            figures = (describe_detection(record, self.view.now), describe_client_impact(record))
+            return _draw_short_figures(*figures, columns) or self._draw_in_words(record, columns, count=1)
         if columns < 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH:
             return self._draw_with_timings_below(record, columns)
         return self._draw_with_timings_beside(record, columns)
 
     def _draw_both_figures(self, record: FaultRecord, width_each: int) -> list[Line]:
-        detection = self._draw_figure(describe_detection(record, self.view.now), width_each)
-        impact = self._draw_figure(describe_client_impact(record), width_each)
+        detection = _draw_figure(describe_detection(record, self.view.now), width_each)
+        impact = _draw_figure(describe_client_impact(record), width_each)
         return [(*left, *right) for left, right in zip(detection, impact, strict=True)]
 
     def _draw_with_timings_below(self, record: FaultRecord, columns: int) -> list[Line]:
@@ -372,17 +414,6 @@ class DetectionTimer(Pane):
     def _has_room_for_later_timings(self, record: FaultRecord) -> bool:
         timing_count = len(list_timings(record, self.view)) + len(list_later_timings(record))
         return self.body_width >= 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH and timing_count <= self.body_height
-
-    def _draw_figure(self, figure: Figure, width: int) -> list[Line]:
-        """Draw large digits with the caption below, or beside them if the pane is short."""
-        unit = "" if figure.digits == UNKNOWN_FIGURE else " s"
-        top, middle, bottom = draw_large_digits(figure.digits, figure.style)
-        caption = (figure.caption, "dim" if figure.style == "dim" else "t")
-        if self.body_height > DIGIT_ROWS:
-            lines = [top, (*middle, (unit, figure.style)), bottom, line(caption)]
-        else:
-            lines = [(*top, (unit, figure.style)), (*middle, (" ", "t"), caption), bottom]
-        return [pad(cut(each, width - 1), width) for each in lines]
 
     def _draw_timing(self, timing: Timing, record: FaultRecord, room: int) -> Line:
         """Draw one timing: its name, a bar proportional to its duration, and its value."""
