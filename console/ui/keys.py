@@ -213,6 +213,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("pane(3)", "3", "faults", "go to Faults", Where.DASHBOARD),
     Key("pane(4)", "4", "timer", "go to the detection timer", Where.DASHBOARD),
     Key("pane(5)", "5", "diagnosis", "go to Diagnosis", Where.DASHBOARD),
+    Key("pane(6)", "6", "apps", "go to Apps, on a cluster with TiDB", Where.DASHBOARD),
     Key("pane-left", "h,left", "pane", "focus the left pane", Where.DASHBOARD),
     Key("pane-right", "l,right", "pane", "focus the right pane", Where.DASHBOARD),
     Key("retry", "r", "retry", "reconnect after a failure", Where.DISCONNECTED, footer_rank=99),

@@ -1,11 +1,12 @@
-"""Lays out the five dashboard panes and the timeline.
+"""Lays out the dashboard panes and the timeline.
 
-The layout depends on the terminal size and the demo chapter, never on faults.
+The layout depends on the terminal size, the demo chapter and whether there are several SQL apps, never on faults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import NamedTuple
 
 from textual.geometry import NULL_OFFSET, NULL_SPACING, Region, Size
@@ -32,6 +33,16 @@ MIN_WIDE_MAP_ROWS = 15
 COMPACT_CHECKLIST_COLUMNS = 40
 WIDE_CHECKLIST_COLUMNS = 46
 MIN_TIMELINE_ROWS = 19  # Minimum height at which the compact layout shows the timeline.
+MIN_APPS_COLUMNS = 40  # Fits every column of the table.
+NOWHERE = Region()
+
+
+class AppsForm(Enum):
+    """How much space the Apps pane needs. It takes that space from the chart."""
+
+    ABSENT = auto()
+    LINE = auto()
+    TABLE = auto()
 
 
 class Places(NamedTuple):
@@ -42,6 +53,7 @@ class Places(NamedTuple):
     faults: Region
     timer: Region
     diagnosis: Region
+    apps: Region
     timeline: Region
 
 
@@ -52,6 +64,7 @@ class LayoutInput(NamedTuple):
     zoomed: bool = False
     has_checklist: bool = False  # A test's checklist replaces the Faults pane.
     focus: ChapterFocus | None = None  # The pane that a demo chapter is about gets more rows.
+    apps_form: AppsForm = AppsForm.ABSENT
 
 
 def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
@@ -65,9 +78,9 @@ def arrange_zoomed(columns: int, rows: int, open_pane: int) -> Places:
     return Places(*(Region(0, 0, columns, height) for height in heights))
 
 
-def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
+def arrange_accordion(columns: int, rows: int, open_pane: int, *, has_apps: bool = False) -> Places:
     """Expand one pane and collapse the others to one line each. If space is too tight, collapse all panes."""
-    heights = [1] * len(Places._fields)
+    heights = [int(has_apps or name != "apps") for name in Places._fields]
     spare = rows - sum(heights)
     if spare < 0:
         heights[-1] = 0  # Hide the timeline.
@@ -97,6 +110,7 @@ def arrange_compact(columns: int, rows: int, focus: ChapterFocus | None) -> Plac
         throughput=Region(0, top_rows, columns, chart_rows),
         faults=Region(0, framed_rows, columns, 1),
         timer=Region(0, framed_rows + 1, columns, 1),
+        apps=NOWHERE,
         timeline=Region(0, framed_rows + 2, columns, timeline_rows),
     )
 
@@ -119,6 +133,7 @@ def arrange_wide(columns: int, rows: int, focus: ChapterFocus | None) -> Places:
         diagnosis=Region(left_columns, timer_rows, right_columns, top_rows - timer_rows),
         throughput=Region(0, top_rows, columns, chart_rows),
         faults=Region(0, top_rows + chart_rows, left_columns, bottom_rows),
+        apps=NOWHERE,
         timeline=Region(left_columns, top_rows + chart_rows, right_columns, bottom_rows),
     )
 
@@ -137,6 +152,30 @@ def _add_compact_checklist(places: Places) -> Places:
     return places._replace(faults=checklist, throughput=chart, timer=timer, timeline=timer._replace(height=0))
 
 
+def _add_apps_table(places: Places) -> Places:
+    """Place the apps beside the chart, aligned with the diagnosis if that is wide enough."""
+    chart, apps = places.throughput.split_vertical(-max(MIN_APPS_COLUMNS, places.diagnosis.width))
+    return places._replace(throughput=chart, apps=apps)
+
+
+def _add_wide_apps_line(places: Places) -> Places:
+    chart, apps = places.throughput.split_horizontal(-1)
+    return places._replace(throughput=chart, apps=apps)
+
+
+def _add_compact_apps_line(places: Places) -> Places:
+    """Place the apps after the other collapsed panes, which move up. A checklist shrinks with the chart."""
+    shrink_by_row = (0, 0, 1, 0)
+    move_up = (0, -1)
+    has_checklist = places.faults.y == places.throughput.y
+    return places._replace(
+        throughput=places.throughput.shrink(shrink_by_row),
+        faults=places.faults.shrink(shrink_by_row) if has_checklist else places.faults.translate(move_up),
+        timer=places.timer.translate(move_up),
+        apps=places.timer,
+    )
+
+
 def _choose_timer_rows(shared_rows: int, focus: ChapterFocus | None) -> int:
     """Return the height of the Detection and impact pane, given the total rows for it and the Diagnosis pane."""
     if focus is ChapterFocus.DIAGNOSIS:
@@ -150,15 +189,25 @@ def _choose_timer_rows(shared_rows: int, focus: ChapterFocus | None) -> int:
 def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput) -> Places:
     """Choose a layout for a screen of (columns, rows), of which `rows` are available for panes."""
     columns = screen[0]
+    has_apps = layout_input.apps_form is not AppsForm.ABSENT
     if layout_input.zoomed:
         return arrange_zoomed(columns, rows, layout_input.open_pane)
     if has_size(screen, WIDE_SCREEN):
         places = arrange_wide(columns, rows, layout_input.focus)
-        return _add_wide_checklist(places) if layout_input.has_checklist else places
-    if has_size(screen, COMPACT_SCREEN):
+        add_checklist = _add_wide_checklist
+        add_apps_line = _add_wide_apps_line
+    elif has_size(screen, COMPACT_SCREEN):
         places = arrange_compact(columns, rows, layout_input.focus)
-        return _add_compact_checklist(places) if layout_input.has_checklist else places
-    return arrange_accordion(columns, rows, layout_input.open_pane)
+        add_checklist = _add_compact_checklist
+        add_apps_line = _add_compact_apps_line
+    else:
+        return arrange_accordion(columns, rows, layout_input.open_pane, has_apps=has_apps)
+
+    if layout_input.has_checklist:
+        places = add_checklist(places)
+    elif layout_input.apps_form is AppsForm.TABLE:
+        return _add_apps_table(places)
+    return add_apps_line(places) if has_apps else places
 
 
 class PaneLayout(Layout):

@@ -86,6 +86,21 @@ def clip(text: str, limit: int) -> str:
     return "…" if limit == 1 else ""
 
 
+def clip_middle(text: str, limit: int) -> str:
+    """Truncate text to at most `limit` cells in the middle, because long names often differ only at the end.
+
+    >>> clip_middle("tenant_orders_0042", 10)
+    'tenan…0042'
+    """
+    if count_cells(text) <= limit:
+        return text
+    tail = text[-limit:]
+    while tail and 2 * count_cells(tail) >= limit:
+        tail = tail[1:]
+    head = set_cell_size(text, max(0, limit - count_cells(tail) - 1)).rstrip()
+    return clip(f"{head}…{tail}", limit)
+
+
 def cut(spans: Line, limit: int) -> Line:
     """Truncate a line to at most `limit` cells, ending with an ellipsis if truncated."""
     if measure_width(spans) <= limit:

@@ -13,9 +13,10 @@ import pytest
 from textual.pilot import Pilot
 
 from console.model.fault import Refusal
+from console.session.sql_monitor import NO_PASSWORD
 from console.ui.app import ConsoleApp
 from tests.support.marks import parametrize_first_quick
-from tests.ui import fakes
+from tests.ui import app_views, fakes
 from tests.ui.fake_session import FakeSession
 from tests.ui.kill_samples import COMPLETE_REVERT, PARTIAL_REVERT
 
@@ -78,6 +79,20 @@ KEY_CASES = [
     ("arm", 120, 40, "disarmed", ("A",)),
 ]
 THEMES = [("projector", 120, 40), ("ansi", 120, 40), ("mono", 120, 40), ("mono", 80, 24)]
+MANY_APPS = (*app_views.list_tenants(47), *app_views.LONG_NAMES, app_views.CJK_NAME)
+APP_VIEWS = {
+    "two": lambda: app_views.build_apps("shop", "billing"),
+    "three": lambda: app_views.build_apps(
+        "orders", "catalog", "billing", down=["catalog"], view=fakes.build_explained()
+    ),
+    "fifty": lambda: app_views.build_apps(*MANY_APPS, down=[app_views.LONG_NAMES[1]]),
+    "disabled": app_views.build_summary_disabled,
+    "no-password": lambda: app_views.build_without_login(NO_PASSWORD),
+}
+APP_CASES = [
+    ("three", 100, 30, "chaos"), ("three", 80, 24, "mono"), ("two", 160, 48, "chaos"), ("fifty", 80, 24, "chaos"),
+    ("fifty", 160, 48, "chaos"), ("disabled", 100, 30, "chaos"), ("no-password", 80, 24, "chaos"),
+]  # fmt: skip
 
 
 Before = Callable[[Pilot[int]], Awaitable[None]]
@@ -119,6 +134,12 @@ def test_pressed(name: str, columns: int, rows: int, state: str, keys: tuple[str
 @pytest.mark.parametrize(("theme", "columns", "rows"), THEMES)
 def test_theme(theme: str, columns: int, rows: int, snap_compare: Compare) -> None:
     app, ready = create_app(FakeSession(fakes.STATES["diagnosed"]), theme)
+    assert snap_compare(app, terminal_size=(columns, rows), run_before=ready)
+
+
+@parametrize_first_quick(("state", "columns", "rows", "theme"), APP_CASES)
+def test_apps(state: str, columns: int, rows: int, theme: str, snap_compare: Compare) -> None:
+    app, ready = create_app(FakeSession(APP_VIEWS[state]()), theme)
     assert snap_compare(app, terminal_size=(columns, rows), run_before=ready)
 
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from textual.geometry import Region
 
 from console.model.view import ChapterFocus
-from console.ui.layout import LayoutInput, Places, arrange_accordion, choose_places
+from console.ui.layout import AppsForm, LayoutInput, Places, arrange_accordion, choose_places
 from console.util.structs import replace
 
 from . import fakes
@@ -38,6 +38,23 @@ def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opene
     assert is_covered_once(places, columns, rows)
     assert places == choose_places((columns, screen_rows), rows, LayoutInput())
     assert min(places.topology.height, places.throughput.height, places.diagnosis.height) >= 5
+
+
+@given(
+    columns=st.integers(72, 300),
+    screen_rows=st.integers(20, 120),
+    bars=st.integers(0, 5),
+    form=st.sampled_from([AppsForm.LINE, AppsForm.TABLE]),
+    has_checklist=st.booleans(),
+)
+def test_apps_take_no_space_from_the_map_timer_or_diagnosis(columns, screen_rows, bars, form, has_checklist) -> None:
+    rows = screen_rows - HEADER_AND_FOOTER_ROWS - bars
+    usual = choose_places((columns, screen_rows), rows, LayoutInput(has_checklist=has_checklist))
+    places = choose_places((columns, screen_rows), rows, LayoutInput(has_checklist=has_checklist, apps_form=form))
+    assert is_covered_once(places, columns, rows)
+    assert (places.topology, places.diagnosis, places.timer.size) == (usual.topology, usual.diagnosis, usual.timer.size)
+    assert places.apps.width >= 40
+    assert places.apps.height == (usual.throughput.height if form is AppsForm.TABLE and not has_checklist else 1)
 
 
 @given(columns=st.integers(72, 300), screen_rows=st.integers(20, 120), focus=st.sampled_from(ChapterFocus))

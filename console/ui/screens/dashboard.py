@@ -1,4 +1,4 @@
-"""The dashboard: five panes and the event strip on one screen."""
+"""The dashboard: the panes and the event strip on one screen."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from console.model.results.checklist import Checklist
 from console.model.session.tasks import Task
 from console.model.view import ChapterFocus, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
-from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size
+from console.ui.layout import COMPACT_SCREEN, AppsForm, LayoutInput, PaneLayout, has_size
 from console.ui.messages import RevertRequested
+from console.ui.panes.apps import Apps, choose_apps_form
 from console.ui.panes.base import Pane
 from console.ui.panes.checklist import ChecklistPane
 from console.ui.panes.diagnosis import DiagnosisView
@@ -36,7 +37,7 @@ _SCOPE_BY_PANE_INDEX = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS} 
 
 
 class Panes(ErrorBoundary):
-    """The container of the five panes and the timeline."""
+    """The container of the panes and the timeline."""
 
     def __init__(self, arrangement: Layout, *panes: Widget) -> None:
         super().__init__(*panes)
@@ -49,7 +50,7 @@ class Panes(ErrorBoundary):
 
 
 class Dashboard(PlayableScreen, inherit_bindings=False):
-    """The main screen, with the five panes and the event strip. Faults are injected and reverted from here."""
+    """The main screen, with the panes and the event strip. Faults are injected and reverted from here."""
 
     HAS_STATUS = True
     # Demo and replay bindings come first. When they are inactive, their keys fall through to the later bindings.
@@ -67,6 +68,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.open_pane = 0  # Index of the last focused pane, which the accordion layout expands.
         self.zoomed = False
         self._has_checklist = False
+        self._apps_form = AppsForm.ABSENT
         self._latest_test = ""  # The ID of the last test whose checklist was opened.
         self._shown_result = ""  # The ID of the last test whose result screen was opened.
         self._abort_timer: Timer | None = None  # Runs while a second `esc` would end the demo.
@@ -77,6 +79,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.topology = Topology(id="topology")
         self.faults = Faults(id="faults")
         self.diagnosis = DiagnosisView(id="diagnosis")
+        self._apps_pane = Apps(id="apps")
         self._checklist_pane = ChecklistPane(id="checklist")
         self._checklist_pane.display = False
         self._all_panes: tuple[Pane, ...] = (
@@ -86,11 +89,15 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self._checklist_pane,
             DetectionTimer(id="timer"),
             self.diagnosis,
+            self._apps_pane,
         )
         for pane in self._all_panes:
             pane.data_bind(ConsoleScreen.view)
-        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed, self._has_checklist, self.view.focus))
+        layout = PaneLayout(self._read_layout_input)
         yield Panes(layout, *self._all_panes, Strip(id="strip").data_bind(ConsoleScreen.view))
+
+    def _read_layout_input(self) -> LayoutInput:
+        return LayoutInput(self.open_pane, self.zoomed, self._has_checklist, self.view.focus, self._apps_form)
 
     def set_up(self) -> None:
         self.focus_behind_overlay(self.pane)
@@ -102,7 +109,20 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         super().watch_view(old, new)
         if new.focus is not old.focus:
             self.call_after_refresh(self._show_chapter_focus)
+        self._follow_apps(new)
         self._follow_test(new)
+
+    def _follow_apps(self, new: View) -> None:
+        """Resize the Apps pane. It can also disappear, for example when a replay is rewound."""
+        form = choose_apps_form(new)
+        if form is self._apps_form:
+            return
+        if form is AppsForm.ABSENT and self.pane is self._apps_pane:
+            self.open_pane = self.panes.index(self.topology)
+            self.focus_behind_overlay(self.pane)
+        self._apps_form = form
+        self.refresh_layout()
+        self.call_after_refresh(self.refresh_chrome)
 
     def _follow_test(self, new: View) -> None:
         """Show the checklist when a test starts, and its summary when it ends. A later fault needs the Faults pane."""
@@ -164,9 +184,11 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     @property
     def panes(self) -> tuple[Pane, ...]:
-        """The five displayed panes, in the order of their numbers."""
-        hidden = self.faults if self._has_checklist else self._checklist_pane
-        return tuple(pane for pane in self._all_panes if pane is not hidden)
+        """The displayed panes, in the order of their numbers."""
+        hidden: list[Pane] = [self.faults if self._has_checklist else self._checklist_pane]
+        if self._apps_form is AppsForm.ABSENT:
+            hidden.append(self._apps_pane)
+        return tuple(pane for pane in self._all_panes if pane not in hidden)
 
     @property
     def checklist(self) -> Checklist | None:
@@ -230,11 +252,11 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     @property
     def _filters_pane(self) -> bool:
-        return isinstance(self.pane, (Topology, Faults))
+        return isinstance(self.pane, (Topology, Faults, Apps))
 
     def set_filter(self, wanted: str) -> None:
-        """Filter the Topology or Faults pane if it has focus, or else the event strip."""
-        if isinstance(self.pane, (Topology, Faults)):
+        """Filter the Topology, Faults or Apps pane if it has focus, or else the event strip."""
+        if self._filters_pane:
             self.pane.set_filter(wanted)
         else:
             self.query_one(Strip).set_filter(wanted)
@@ -349,6 +371,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.refresh_layout()
 
     def action_pane(self, number: int) -> None:
+        if number > len(self.panes):
+            self.console.show_notice("no apps to show: this cluster has no TiDB servers", "info")
+            return
         is_all_folded = all(pane.collapsed for pane in self.panes)
         self.panes[number - 1].focus()
         if is_all_folded:

@@ -229,6 +229,11 @@ class Listing(Board, can_focus=True):
                     return EMPTY_LINE if row is self._all_rows[first_row] else row.line
         return EMPTY_LINE
 
+    def list_visible_indexes(self) -> range:
+        """Return the indexes of the rows in view, without the one that pinned column titles cover."""
+        covered_count = 1 if self._find_header(self.first_row) else 0
+        return range(self.first_row + covered_count, self.first_row + self.body_height)
+
     def _may_hide_cursor(self, widget_height: int) -> bool:
         """Return whether a change in height or row count may have pushed a visible selection out of view."""
         drawn = self._drawn_state
