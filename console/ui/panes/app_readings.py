@@ -99,12 +99,16 @@ def measure_rates(load: AppLoad, t: float) -> AppRates:
     return AppRates(sum(each.count for each in recent) / seconds, sum(each.errors for each in recent) / seconds)
 
 
+def find_monitoring_problem(cluster: Cluster) -> str:
+    return cluster.sql.login_problem or cluster.apps.latest.problem
+
+
 def explain_unmeasured(view: View) -> str:
     """Return why no app is measured, or an empty string if they are."""
     cluster = view.cluster
     if cluster.apps.is_counted(cluster.t) and not cluster.apps.latest.problem:
         return ""
-    if problem := cluster.sql.login_problem or cluster.apps.latest.problem:
+    if problem := find_monitoring_problem(cluster):
         return hide_private(problem) if view.is_presented else problem
     if view.is_testing and view.background_task is None:
         return TEST_RUNNING

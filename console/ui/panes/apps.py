@@ -29,11 +29,11 @@ from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.widgets.listing import MIN_PINNED_HEIGHT, Row, is_match
 from console.util.structs import replace
 
-from .app_readings import AppReading, Condition, explain_unmeasured, list_app_names, list_readings, measure_rates
+from .app_readings import AppReading, Condition, explain_unmeasured, find_monitoring_problem, list_app_names, list_readings, measure_rates
 from .app_sparkline import choose_axis, draw_app_sparkline
 from .base import Pane
 
-NO_APPS = "no app traffic"
+NO_APPS = "none seen (the console's own clients are not counted)"
 NO_MATCH = "no app matches the filter"
 TITLE_WIDTH = 9  # Space for the pane title in the border.
 MAX_COLUMN_GAP = 2
@@ -60,9 +60,14 @@ _TONE_BY_CONDITION = {
 
 
 def choose_apps_form(view: View) -> AppsForm:
-    if len(list_app_names(view.cluster)) > 1:
+    """A demo brings its own clients, so there the pane appears only for an app or a monitoring problem."""
+    cluster = view.cluster
+    names = list_app_names(cluster)
+    if len(names) > 1:
         return AppsForm.TABLE
-    return AppsForm.LINE if has_tidb(view.cluster) else AppsForm.ABSENT
+    if names or find_monitoring_problem(cluster) or not view.is_presented:
+        return AppsForm.LINE if has_tidb(cluster) else AppsForm.ABSENT
+    return AppsForm.ABSENT
 
 
 def format_rate(per_s: float) -> str:
@@ -158,7 +163,8 @@ class Apps(Pane):
     def _describe_state(self, reading: AppReading) -> Span:
         text = reading.condition.value
         if reading.condition is Condition.DOWN:
-            text += f" {format_age(measure_downtime(self.view.cluster, self.view.impact, reading.name))}"
+            down_s = measure_downtime(self.view.cluster, self.view.impact, reading.name)
+            text += f" {format_age(round(down_s))}"  # The other panes also round.
         return (text, _TONE_BY_CONDITION[reading.condition])
 
     def build_status(self) -> Line:

@@ -310,13 +310,13 @@ def _draw_short_figure(figure: Figure, width: int) -> list[Line]:
 
 
 def _draw_short_figures(left: Figure, right: Figure, columns: int) -> list[Line]:
-    """Draw two figures in the height of their digits. Return no lines if a caption would be cut."""
+    """Draw two figures in the height of their digits. If a caption would be cut, use plain text instead."""
     left_lines = _draw_short_figure(left, columns // 2 - 1)
     right_lines = _draw_short_figure(right, columns // 2)
     min_left_width = max(map(measure_width, left_lines)) + 1
     max_left_width = columns - max(map(measure_width, right_lines))
     if min_left_width > max_left_width:
-        return []
+        return [line((each.digits, each.style), each.unit, f" {each.caption}") for each in (left, right)]
     left_width = max(min_left_width, min(columns // 2, max_left_width))
     return [(*pad(first, left_width), *second) for first, second in zip(left_lines, right_lines, strict=True)]
 
@@ -367,7 +367,7 @@ class DetectionTimer(Pane):
         """Draw detection time and client impact side by side, with the other timings on the right or below."""
         if self.body_height == DIGIT_ROWS:
             figures = (describe_detection(record, self.view.now), describe_client_impact(record))
-            return _draw_short_figures(*figures, columns) or self._draw_in_words(record, columns, count=1)
+            return _draw_short_figures(*figures, columns)
         if columns < 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH:
             return self._draw_with_timings_below(record, columns)
         return self._draw_with_timings_beside(record, columns)

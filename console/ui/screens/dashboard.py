@@ -372,7 +372,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def action_pane(self, number: int) -> None:
         if number > len(self.panes):
-            self.console.show_notice("no apps to show: this cluster has no TiDB servers", "info")
+            self.console.show_notice("no SQL apps to show", "info")
             return
         is_all_folded = all(pane.collapsed for pane in self.panes)
         self.panes[number - 1].focus()

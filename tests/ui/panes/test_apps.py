@@ -16,9 +16,11 @@ from console.session.app_poller import SERVER_MISSING
 from console.session.game_master import remove_opinion
 from console.session.sql_aliases import SqlAliases
 from console.session.sql_monitor import NO_PASSWORD
+from console.ui.layout import AppsForm
 from console.ui.panes import app_readings
 from console.ui.panes.app_readings import explain_unmeasured, list_readings
 from console.ui.panes.app_sparkline import choose_axis, draw_app_sparkline
+from console.ui.panes.apps import NO_APPS, choose_apps_form
 from console.ui.styled_text import clip_middle, count_cells, get_plain_text
 from console.ui.terminal.plain_characters import make_plain
 from console.util.structs import replace
@@ -192,6 +194,12 @@ async def test_demo_shows_no_real_name() -> None:
     assert explain_unmeasured(replace(rejected, is_presented=True)) == "the SQL login at an address was rejected"
 
 
+def test_demo_has_the_pane_only_if_it_has_something_to_report() -> None:
+    views = (build_apps(), build_apps("shop"), build_without_login(NO_PASSWORD))
+    forms = [choose_apps_form(replace(view, is_presented=True)) for view in views]
+    assert forms == [AppsForm.ABSENT, AppsForm.LINE, AppsForm.LINE]
+
+
 def test_drill_shows_the_same_measurements() -> None:
     view = build_apps("billing", "catalog", down=["catalog"], view=fakes.build_detected())
     assert list_states(remove_opinion(view)) == ["catalog down", "billing served"]
@@ -199,7 +207,7 @@ def test_drill_shows_the_same_measurements() -> None:
 
 async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
     async with open_app(view=build_polled(lambda _: AppRound(ROUND_S))) as ui:
-        assert read_words(ui) == "6 Apps no app traffic"
+        assert read_words(ui) == f"6 Apps {NO_APPS}"
         await show_later(ui, build_polled(lambda _: AppRound(ROUND_S, {"shop": SERVED})))
         assert read_words(ui) == "6 Apps shop served · 10 QPS · 0 errors/s"
         await show_later(ui, build_apps("shop", "billing"))
@@ -210,4 +218,4 @@ async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
         assert "Topology" in ui.screen_text
         await ui.press("escape", "6")
         assert "Apps" not in ui.screen_text
-        assert "no TiDB" in ui.notice
+        assert "no SQL apps" in ui.notice
