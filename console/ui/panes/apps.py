@@ -26,15 +26,25 @@ from console.ui.styled_text import (
     wrap,
 )
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
+from console.ui.view_feed import IDLE_FRAME_PERIOD_S
 from console.ui.widgets.listing import MIN_PINNED_HEIGHT, Row, is_match
 from console.util.structs import replace
 
-from .app_readings import AppReading, Condition, explain_unmeasured, find_monitoring_problem, list_app_names, list_readings, measure_rates
+from .app_readings import (
+    AppReading,
+    Condition,
+    explain_unmeasured,
+    find_monitoring_problem,
+    list_app_names,
+    list_readings,
+    measure_rates,
+)
 from .app_sparkline import choose_axis, draw_app_sparkline
 from .base import Pane
 
 NO_APPS = "none seen (the console's own clients are not counted)"
 NO_MATCH = "no app matches the filter"
+CALM_PERIOD_S = 2 * IDLE_FRAME_PERIOD_S  # About the time that a rate covers.
 TITLE_WIDTH = 9  # Space for the pane title in the border.
 MAX_COLUMN_GAP = 2
 MAX_NAME_SHARE = 0.42  # of a row; 64 characters fit on a screen of 160 columns
@@ -107,6 +117,32 @@ def _merge_figures(grid: Grid) -> Grid:
     return Grid((name, replace(_FIGURES[0], width=figures.width), *others[len(figures.columns) :]), grid.gap)
 
 
+def _draw_app(view: View, reading: AppReading, grid: Grid) -> Line:
+    cluster = view.cluster
+    load = cluster.apps.loads.get(reading.name) or AppLoad()
+    cells: dict[str, Cell] = {
+        "name": line(clip_middle(clean_text(reading.name), grid.columns[0].width)),
+        "state": _describe_state(view, reading),
+    }
+    if grid.columns[-1].key == _SPARKLINE.key:
+        axis = choose_axis(cluster.apps, cluster.t, grid.columns[-1].width)
+        cells["sparkline"] = draw_app_sparkline(load.intervals, axis)
+    if reading.condition is Condition.NOT_MEASURED:
+        return _merge_figures(grid).build_row(cells)
+    rates = measure_rates(load, cluster.t)
+    cells["qps"] = (format_rate(rates.successes), "t")
+    cells["errors"] = (format_rate(rates.errors), "warn" if rates.errors else "dim")
+    return grid.build_row(cells)
+
+
+def _describe_state(view: View, reading: AppReading) -> Span:
+    text = reading.condition.value
+    if reading.condition is Condition.DOWN:
+        down_s = measure_downtime(view.cluster, view.impact, reading.name)
+        text += f" {format_age(round(down_s))}"  # The other panes also round.
+    return (text, _TONE_BY_CONDITION[reading.condition])
+
+
 class Apps(Pane):
     """Lists the SQL apps, worst first, or says why they are not measured. Only the visible rows are drawn."""
 
@@ -118,6 +154,18 @@ class Apps(Pane):
         self._readings: list[AppReading] = []
         self._listed: list[AppReading] = []  # Those that match the filter.
         self._first_app_row = 0
+        self._calm_state: object = None
+
+    def watch_view(self) -> None:
+        """While all is well, redraw only for a new app or reason, or once the rates cover a new period."""
+        view = self.view
+        previous_state = self._calm_state
+        self._calm_state = None
+        if not (view.needs_attention or view.playback or view.cluster.apps.has_unserved):
+            period = view.cluster.t // CALM_PERIOD_S
+            self._calm_state = (period, list_app_names(view.cluster), explain_unmeasured(view))
+        if self._calm_state is None or self._calm_state != previous_state:
+            super().watch_view()
 
     def rebuild(self) -> None:
         if self.size.height:
@@ -134,7 +182,7 @@ class Apps(Pane):
         if self.body_height >= MIN_PINNED_HEIGHT:
             rows.append(Row(grid.build_header()))
         self._first_app_row = len(rows)
-        return rows + [Row(draw=partial(self._draw_app, reading, grid)) for reading in self._listed]
+        return rows + [Row(draw=partial(_draw_app, self.view, reading, grid)) for reading in self._listed]
 
     def _build_notice(self) -> Span:
         if reason := explain_unmeasured(self.view):
@@ -142,30 +190,6 @@ class Apps(Pane):
         if not self._readings:
             return (NO_APPS, "dim")
         return ("" if self._listed or self.collapsed else NO_MATCH, "dim")
-
-    def _draw_app(self, reading: AppReading, grid: Grid) -> Line:
-        cluster = self.view.cluster
-        load = cluster.apps.loads.get(reading.name) or AppLoad()
-        cells: dict[str, Cell] = {
-            "name": line(clip_middle(clean_text(reading.name), grid.columns[0].width)),
-            "state": self._describe_state(reading),
-        }
-        if grid.columns[-1].key == _SPARKLINE.key:
-            axis = choose_axis(cluster.apps, cluster.t, grid.columns[-1].width)
-            cells["sparkline"] = draw_app_sparkline(load.intervals, axis)
-        if reading.condition is Condition.NOT_MEASURED:
-            return _merge_figures(grid).build_row(cells)
-        rates = measure_rates(load, cluster.t)
-        cells["qps"] = (format_rate(rates.successes), "t")
-        cells["errors"] = (format_rate(rates.errors), "warn" if rates.errors else "dim")
-        return grid.build_row(cells)
-
-    def _describe_state(self, reading: AppReading) -> Span:
-        text = reading.condition.value
-        if reading.condition is Condition.DOWN:
-            down_s = measure_downtime(self.view.cluster, self.view.impact, reading.name)
-            text += f" {format_age(round(down_s))}"  # The other panes also round.
-        return (text, _TONE_BY_CONDITION[reading.condition])
 
     def build_status(self) -> Line:
         return count_conditions(self._readings, self.body_width - TITLE_WIDTH - count_cells(self.filter_text))
@@ -188,7 +212,7 @@ class Apps(Pane):
             return [notice]
         worst = self._readings[0]
         name = clip_middle(clean_text(worst.name), MAX_SUMMARY_NAME_WIDTH)
-        state = line(f"{name} ", self._describe_state(worst))
+        state = line(f"{name} ", _describe_state(self.view, worst))
         if len(self._readings) > 1:
             is_healthy = worst.condition in (Condition.SERVED, Condition.IDLE)
             return [count_conditions(self._readings, self.summary_width), EMPTY_LINE if is_healthy else state]

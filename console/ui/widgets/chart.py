@@ -111,6 +111,8 @@ def average_by_column(
     intervals: Sequence[TrafficSample], axis: TimeAxis, measure: IntervalMeasure = read_ops
 ) -> list[float | None]:
     """Return the mean value of each column, or None where no interval covers it."""
+    if not intervals:
+        return [None] * axis.columns
     step_s = axis.step_s
     sums = [0.0] * axis.columns
     covered_s = [0.0] * axis.columns
@@ -127,11 +129,12 @@ def average_by_column(
         value = measure(interval)
         if value is None:
             continue
-        for column in range(max(0, axis.find_column(began)), axis.find_column(ended_at) + 1):
-            column_start = axis.began + column * step_s
+        column = max(0, int((began - axis.began) / step_s))
+        while column < axis.columns and (column_start := axis.began + column * step_s) < ended_at:
             overlap_s = max(0.0, min(ended_at, column_start + step_s) - max(began, column_start))
             sums[column] += value * overlap_s
             covered_s[column] += overlap_s
+            column += 1
 
     min_covered_s = step_s / 5  # A column with less data is drawn as a gap.
     means: list[float | None] = []

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 from textual import events
+from textual.geometry import Size
 from textual.message import Message
 from textual.reactive import reactive
 
@@ -434,6 +435,16 @@ class ViewListing(Listing):
     """A list that is rebuilt whenever the view that its screen binds to it changes."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    _held_size: Size | None = None
+
+    @property
+    def size(self) -> Size:
+        """Textual looks the size up in the layout on every access, so it is read only once for each new view."""
+        return super().size if self._held_size is None else self._held_size
 
     def watch_view(self) -> None:
-        self.rebuild()
+        self._held_size = self.size
+        try:
+            self.rebuild()
+        finally:
+            self._held_size = None

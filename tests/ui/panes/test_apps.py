@@ -200,6 +200,20 @@ def test_demo_has_the_pane_only_if_it_has_something_to_report() -> None:
     assert forms == [AppsForm.ABSENT, AppsForm.LINE, AppsForm.LINE]
 
 
+async def test_calm_rates_are_redrawn_once_per_period_but_a_failure_immediately() -> None:
+    def build_view(t: float, counts: AppCounts) -> View:
+        view = build_polled(lambda at: AppRound(ROUND_S, {"a": SERVED, "b": counts if at > 290 else SERVED}))
+        return replace(view, cluster=replace(view.cluster, t=t))
+
+    async with open_app(view=build_view(300, SERVED)) as ui:
+        await show_later(ui, build_view(302, AppCounts(successes=60)))
+        assert "b served 10 " in read_words(ui)
+        await show_later(ui, build_view(304, AppCounts(successes=60)))
+        assert "b served 20 " in read_words(ui)
+        await show_later(ui, build_view(304, FAILED))
+        assert re.search("b (suspect|down)", read_words(ui))
+
+
 def test_drill_shows_the_same_measurements() -> None:
     view = build_apps("billing", "catalog", down=["catalog"], view=fakes.build_detected())
     assert list_states(remove_opinion(view)) == ["catalog down", "billing served"]
