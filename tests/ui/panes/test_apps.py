@@ -214,6 +214,17 @@ async def test_calm_rates_are_redrawn_once_per_period_but_a_failure_immediately(
         assert re.search("b (suspect|down)", read_words(ui))
 
 
+async def test_map_does_not_cut_the_duration_of_an_outage() -> None:
+    async with open_app(view=build_apps("shop", "billing_api_v22", down=["billing_api_v22"]), size=(80, 24)) as ui:
+        assert re.search(r"clients: .*(for 24s|…) +│", ui.read_text("#topology"))
+
+
+async def test_help_lists_the_pane_key() -> None:
+    async with open_app(view=build_apps("shop"), size=(160, 60)) as ui:
+        await ui.press("question_mark", "tab")
+        assert "1 to 6" in ui.screen_text
+
+
 def test_drill_shows_the_same_measurements() -> None:
     view = build_apps("billing", "catalog", down=["catalog"], view=fakes.build_detected())
     assert list_states(remove_opinion(view)) == ["catalog down", "billing served"]
