@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 from textual import events
+from textual.geometry import Size
 from textual.message import Message
 from textual.reactive import reactive
 
@@ -229,6 +230,11 @@ class Listing(Board, can_focus=True):
                     return EMPTY_LINE if row is self._all_rows[first_row] else row.line
         return EMPTY_LINE
 
+    def list_visible_indexes(self) -> range:
+        """Return the indexes of the rows in view, without the one that pinned column titles cover."""
+        covered_count = 1 if self._find_header(self.first_row) else 0
+        return range(self.first_row + covered_count, self.first_row + self.body_height)
+
     def _may_hide_cursor(self, widget_height: int) -> bool:
         """Return whether a change in height or row count may have pushed a visible selection out of view."""
         drawn = self._drawn_state
@@ -429,6 +435,16 @@ class ViewListing(Listing):
     """A list that is rebuilt whenever the view that its screen binds to it changes."""
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+    _held_size: Size | None = None
+
+    @property
+    def size(self) -> Size:
+        """Textual looks the size up in the layout on every access, so it is read only once for each new view."""
+        return super().size if self._held_size is None else self._held_size
 
     def watch_view(self) -> None:
-        self.rebuild()
+        self._held_size = self.size
+        try:
+            self.rebuild()
+        finally:
+            self._held_size = None
