@@ -76,7 +76,7 @@ def _build_impact(
 
 
 def _list_short_stalls(load: AppLoad, faults: Sequence[Period], known: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:
-    """Return the stalls during faults that only the floor has seen, because the app is too small for a baseline."""
+    """Return the stalls during faults that only the floor has seen, because the app is small or pauses."""
     spans = (Period(outage.began, outage.tried_at) for outage in load.outages.unconfirmed)
     return [
         ImpactPeriod(ImpactType.STALLED, Source.SQL_APP, *span, gaps=(span,))

@@ -54,8 +54,10 @@ def list_failing_apps(impact: ClientImpact) -> list[str]:
 
 
 def measure_downtime(cluster: Cluster, impact: ClientImpact, name: str) -> float:
-    """Return how long an app has been down, as its impact summary reports it."""
+    """Return how long an app has been down, as its impact summary reports it: until it was last measured."""
     stall = impact.apps[name].find_ongoing(ImpactType.STALLED) if name in impact.apps else None
-    outage = cluster.apps.loads[name].outages.ongoing
-    assert outage is not None
-    return cluster.t - (outage.began if stall is None else stall.began)
+    if stall is not None:
+        return stall.seconds
+    state = cluster.apps.loads[name].outages
+    assert state.ongoing is not None
+    return state.t - state.ongoing.began

@@ -60,7 +60,7 @@ def list_down(summary: ImpactSummary, *, is_ongoing: bool = False) -> dict[str, 
 
 
 def _is_still_down(stall: ImpactPeriod) -> bool:
-    """A stall goes on after its outage while only a trickle succeeds."""
+    """A stall goes on after its outage if a steady app has stopped trying."""
     return stall.is_ongoing and stall.tried is not None and stall.tried.ended >= stall.ended
 
 

@@ -19,6 +19,7 @@ from console.util.structs import replace
 from .recovery import find_recovery, list_client_samples
 from .splitting import split_period
 from .thresholds import (
+    CAUGHT_UP_SHARE,
     DEGRADED_SHARE,
     HOLD_S,
     IMMEDIATE_ONSET_S,
@@ -74,7 +75,7 @@ def summarize_faults(
             continue
         for part in _split_at_injections(period, rivals, impact):
             owner = _find_owner(part, rivals, impact)
-            if owner is not None:
+            if owner is not None and not _is_catch_up(part):
                 owned.append((part, owner))
     summaries = {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
     if not impact.apps:
@@ -136,6 +137,13 @@ def _split_at_injections(
             earlier, period = split_period(period, t, impact)
             yield earlier
     yield period
+
+
+def _is_catch_up(part: ImpactPeriod) -> bool:
+    """Return whether a part of a slowdown has only the bursts that followed it, and so was not slow itself."""
+    if part.type is not ImpactType.DEGRADED or part.baseline_ops is None:
+        return False
+    return part.mean_ops > CAUGHT_UP_SHARE * part.baseline_ops
 
 
 def _is_client_stopped(period: ImpactPeriod) -> bool:

@@ -17,6 +17,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.sql.error_codes import ErrorCodes, count_errors
 from console.util.structs import replace
 
+from .app_rhythm import Rhythm
 from .thresholds import (
     AVERAGE_TOLERANCE,
     BASELINE_S,
@@ -85,6 +86,8 @@ class RatedSample(Struct, frozen=True):
     error_codes: ErrorCodes = ()
     starts_run: bool = False  # data is missing before it, or the load tool was restarted
     settled_as: ImpactType | None = None  # the stall or slowdown that it is known to be part of
+    is_trying: bool = False  # requests failed, or sessions waited
+    rhythm: Rhythm = Rhythm()  # of a SQL app, before this sample
 
     @property
     def seconds(self) -> float:
@@ -148,6 +151,7 @@ class Rater(Struct):
     _load_changed: float = -math.inf
     _first_average_ops: float = 0.0  # the tool's own average since its start, as it first reported it
     _aftermath: _Aftermath = _Aftermath()
+    _rhythm: Rhythm = Rhythm()
 
     def rate(
         self, facts: Facts, restarts: Sequence[float] = (), load_changes: Sequence[float] = ()
@@ -193,7 +197,11 @@ class Rater(Struct):
             is_in_outage=is_in_outage,
             error_codes=sample.error_codes,
             starts_run=starts_run,
+            is_trying=bool(sample.errors or sample.sessions.waiting),
+            rhythm=self._rhythm,
         )
+        if self.source is Source.SQL_APP:
+            self._rhythm = self._rhythm.advance(sample, is_in_fault=is_in_fault)
         if not self.is_fixed and not self._is_abnormal(rated):
             self._learn(rated)
         return rated
@@ -217,6 +225,8 @@ class Rater(Struct):
         self._aftermath = _Aftermath()
 
     def _calculate_share(self, ops: float) -> float:
+        if self._rhythm.pause_s:  # The rate of an app that pauses depends on its schedule.
+            return 1.0
         if self.baseline.ops:
             return ops / self.baseline.ops
         return float(ops > 0 or self.source.is_server_side)

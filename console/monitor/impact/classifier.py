@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import dropwhile, pairwise, takewhile
+from itertools import accumulate, dropwhile, pairwise, takewhile
 from statistics import median
 
 from console.model.application import Period
@@ -11,9 +11,11 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_
 from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace
 
+from .app_stalls import find_app_stalls, list_doubtful_silences
 from .baseline import RatedSample
-from .stalls import Samples, bridge_stalls, find_stalls, is_significant, select_inside, select_overlapping
+from .stalls import Samples, Stall, bridge_stalls, find_stalls, is_significant, select_inside, select_overlapping
 from .thresholds import (
+    CAUGHT_UP_SHARE,
     DEGRADED_SHARE,
     HIGH_LATENCY_MARGIN_MS,
     HIGH_LATENCY_RATIO,
@@ -71,17 +73,23 @@ def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Perio
 
 
 def _find_stall_periods(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
-    now = samples[-1].ended
+    if source is Source.SQL_APP:
+        stalls = [_build_stall_period(stall, source, samples) for stall in find_app_stalls(samples)]
+        return stalls + [ImpactPeriod(ImpactType.UNKNOWN, source, *span) for span in list_doubtful_silences(samples)]
     periods = []
     for stall in find_stalls(samples, probe_stalls):
-        # A probe that passes shows no throughput, so it does not shorten a stall.
-        served = () if source in (Source.PROBES, Source.APPLICATION) else stall.served
         if is_significant(stall, samples):
-            period = ImpactPeriod(ImpactType.STALLED, source, *stall.span, gaps=stall.gaps, served=served)
-            periods.append(replace(sum_samples(period, samples), is_ongoing=stall.span.ended >= now))
+            periods.append(_build_stall_period(stall, source, samples))
         elif stall.span.seconds > HOLD_S and select_overlapping(samples, stall.span)[-1].is_in_fault:
             periods.append(ImpactPeriod(ImpactType.UNKNOWN, source, *stall.span))  # too little traffic to tell
     return periods
+
+
+def _build_stall_period(stall: Stall, source: Source, samples: Samples) -> ImpactPeriod:
+    # A probe that passes shows no throughput, so it does not shorten a stall.
+    served = () if source in (Source.PROBES, Source.APPLICATION) else stall.served
+    period = ImpactPeriod(ImpactType.STALLED, source, *stall.span, gaps=stall.gaps, served=served)
+    return replace(sum_samples(period, samples), is_ongoing=stall.span.ended >= samples[-1].ended)
 
 
 def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:
@@ -100,13 +108,32 @@ def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactP
 
 def _list_slow_groups(samples: Samples, *, follows_stall: bool) -> Iterator[Samples]:
     """Yield the samples of each slowdown. The slow tail of a stall counts even if it would be noise on its own."""
-    for group in _group_samples(samples, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
-        if _is_slowdown(group):
-            yield group
-        elif follows_stall and group[0] is samples[0]:
-            tail = list(takewhile(lambda sample: sample.share <= DEGRADED_SHARE, group))
-            if len(tail) > 1:
-                yield tail
+    for series in _group_samples(samples, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
+        for group in _split_at_catch_ups(series):
+            if _is_slowdown(group):
+                yield group
+            elif follows_stall and group[0] is samples[0]:
+                tail = list(takewhile(lambda sample: sample.share <= DEGRADED_SHARE, group))
+                if len(tail) > 1:
+                    yield tail
+
+
+def _split_at_catch_ups(samples: Samples) -> Iterator[Samples]:
+    """Yield the parts whose mean stays below `CAUGHT_UP_SHARE` of their first baseline.
+
+    If bursts make up for the missed work, the part ends where the most work was missing.
+    """
+    while samples := list(dropwhile(lambda sample: sample.share > RECOVERED_SHARE, samples)):
+        caught_up_ops = CAUGHT_UP_SHARE * (samples[0].baseline.ops or 0.0)
+        backlogs = accumulate(sample.seconds * (caught_up_ops - sample.ops) for sample in samples)
+        missing = list(takewhile(lambda operations: operations > 0, backlogs))
+        if len(missing) == len(samples):
+            yield samples
+            return
+        count = missing.index(max(missing)) + 1 if missing else 0
+        if count:
+            yield samples[:count]
+        samples = samples[max(1, count) :]
 
 
 def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:

@@ -116,7 +116,7 @@ def _is_gap(sample: RatedSample) -> bool:
     return sample.share <= GAP_SHARE or (sample.settled_as is ImpactType.STALLED and sample.share < STALL_SHARE)
 
 
-def _find_runs(indexes: Iterable[int]) -> Iterator[range]:
+def find_runs(indexes: Iterable[int]) -> Iterator[range]:
     """Group ascending indexes into ranges of consecutive ones."""
     start = stop = 0
     for index in indexes:
@@ -135,9 +135,9 @@ def _list_low_runs(samples: Samples) -> Iterator[range]:
     Stretches in which throughput stays above `GAP_SHARE` for longer than `MAX_TRICKLE_S` are excluded, because clients
     were still being served. After a lasting gap, however, only reaching `STALL_SHARE` ends the stall.
     """
-    for low in _find_runs(index for index, sample in enumerate(samples) if sample.share < STALL_SHARE):
+    for low in find_runs(index for index, sample in enumerate(samples) if sample.share < STALL_SHARE):
         start = low.start
-        for trickle in _find_runs(index for index in low if not _is_gap(samples[index])):
+        for trickle in find_runs(index for index in low if not _is_gap(samples[index])):
             if len(trickle) > 1 and samples[trickle[-1]].ended - samples[trickle[0]].began > MAX_TRICKLE_S:
                 if any(gap.seconds >= HOLD_S for gap in _list_gaps(samples[start : trickle.start])):
                     break
@@ -149,7 +149,7 @@ def _list_low_runs(samples: Samples) -> Iterator[range]:
 
 
 def _list_gaps(samples: Samples) -> tuple[Period, ...]:
-    runs = _find_runs(index for index, sample in enumerate(samples) if _is_gap(sample))
+    runs = find_runs(index for index, sample in enumerate(samples) if _is_gap(sample))
     return tuple(Period(samples[run[0]].began, samples[run[-1]].ended) for run in runs)
 
 
@@ -198,7 +198,7 @@ def _estimate_span(samples: Samples, low: range) -> Period:
 
     before = samples[max(0, low.start - 2) : low.start]
     began -= sum(sample.missed_s for sample in samples[low.start : first])
-    lead_s = _measure_edge(list(reversed(before)))
+    lead_s = measure_edge(list(reversed(before)))
     began -= lead_s
     if low.stop == len(samples):  # the stall is ongoing
         return Period(began, samples[-1].ended)
@@ -208,13 +208,13 @@ def _estimate_span(samples: Samples, low: range) -> Period:
     if samples[last].is_in_outage and 0 < final.ended - samples[last].ended <= HOLD_S:
         return Period(began, samples[last].ended + samples[last + 1].missed_s)  # An outage ends with its first success.
     ended = final.ended if last == low[-1] else final.began + final.missed_s
-    tail_s = _measure_edge(after)
+    tail_s = measure_edge(after)
     if not gap_indexes and len(low) == 1:  # A stall across both edges would have left this sample empty.
         return Period(began, ended) if lead_s >= tail_s else Period(began + lead_s, ended + tail_s)
     return Period(began, ended + tail_s)
 
 
-def _measure_edge(outward: Samples) -> float:
+def measure_edge(outward: Samples) -> float:
     """Estimate the stalled seconds in the sample next to a stall by comparing it with the sample beyond it.
 
     `outward` holds up to two samples, starting with the one next to the stall.

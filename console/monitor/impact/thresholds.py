@@ -39,10 +39,15 @@ MIN_MISSED_S = 1.5  # minimum missed work for a stall or slowdown; a busy host c
 MIN_MISSED_OPERATIONS = 8  # with random arrivals, there is a 1 in 3,000 chance of a gap this large
 MIN_COARSE_SAMPLE_S = 3.0  # a sample this long can hide an entire stall
 
+# Pauses of a SQL app
+MAX_HIDDEN_PAUSE_S = 6.0  # two slow polls; a job that pauses for less may still have had a success in each of them
+PAUSE_MEMORY_RATIO = 15.0  # an app is steady again once it has worked this many times as long as it may pause
+
 # Slowdowns
 DEGRADED_SHARE = 0.75  # applies during a fault; unthrottled clients normally vary by up to 25%
 UNEXPLAINED_SHARE = 0.5  # applies without a fault, where a smaller drop is more likely a load change
 RECOVERED_SHARE = 0.8  # above `DEGRADED_SHARE` for hysteresis, so a rate near the threshold gives one period
+CAUGHT_UP_SHARE = 0.9  # a slowdown is over if a burst lifts its mean to this share
 MIN_MISSED_SIGMAS = 4.0  # standard deviations of random arrivals, which matter only at low rates
 HOLD_S = 3.5  # how long a state change must last: four samples of about one second
 
