@@ -6,7 +6,7 @@ from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods
 from console.model.results.run_behaviour import format_number
 from console.monitor.impact.app_text import list_affected
-from console.monitor.impact.impact_text import describe_impact, format_length
+from console.monitor.impact.impact_text import APPS_NOT_MEASURED, describe_impact, format_length
 from console.monitor.impact.recovery import Bounds, find_longest_s
 from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE
 
@@ -70,7 +70,10 @@ def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
         outage_s = 0.0
     if is_measured and not impact.periods and not list_affected(impact):
         return outage_s, ""
-    return outage_s, describe_impact(impact, is_open=False).removesuffix(".")
+    description = describe_impact(impact, is_open=False)
+    if impact.source is Source.TIDB and not impact.apps:
+        description += f" {APPS_NOT_MEASURED}"
+    return outage_s, description.removesuffix(".")
 
 
 def describe_outage(impact: ImpactSummary | None) -> list[str]:

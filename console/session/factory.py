@@ -103,7 +103,7 @@ async def open_on_lab(
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
         is_short=options.is_short,  # the command exits soon
-        monitors_sql=not options.own,
+        monitors_sql=options.monitors_sql or not options.own,
         home=options.home,
         should_retry_login=options.should_retry_login,
         follows_incidents=options.follows_incidents,

@@ -31,6 +31,7 @@ from console.model.sql.sql_evidence import (
 )
 from console.model.view import View
 from console.monitor.diagnose.llm.bundle import build_bundle
+from console.monitor.impact.cluster_status import Impact, build_cluster_status
 from console.monitor.observe.record import read_record
 from console.monitor.observe.supervised_source import run_concurrently
 from console.session.factory import open_session
@@ -90,7 +91,9 @@ class Outage:
     recording: Path
 
 
-def run_outage(home: Path, name: str, prepare: Callable[[Session], None] = lambda _: None) -> Outage:
+def run_outage(
+    home: Path, name: str, prepare: Callable[[Session], None] = lambda _: None, counts: AppCounts = DENIED
+) -> Outage:
     async def run() -> Outage:
         apps = {name: SERVED, "billing": SERVED}
         watch = IncidentAlerts("lab/1")
@@ -106,7 +109,7 @@ def run_outage(home: Path, name: str, prepare: Callable[[Session], None] = lambd
             await wait(10)
             prepare(session)
             await wait(20)
-            apps[name] = DENIED
+            apps[name] = counts
             during = await wait(30)
             (diagnosed,) = session.diagnosed
             bundle = build_bundle(diagnosed.incident, session.cluster, impact=diagnosed.impact).text
@@ -163,6 +166,14 @@ def test_ticket_alerts_summary_and_model_name_the_app(outage: Outage) -> None:
     assert [row.clients for row in ClosingCard(outage.after).build_result().rows] == ["mailer stalled 30s, 38 errors"]
     assert "] mailer stalled" in outage.bundle
     assert "billing and shop are unaffected" in outage.bundle
+
+
+def test_blocked_app_is_critical_in_every_view(tmp_path: Path) -> None:
+    blocked = run_outage(tmp_path, "mailer", counts=WAITING)
+    status = build_cluster_status(blocked.during)
+    assert (status.state.impact, status.state.effect) == (Impact.STALLED, "mailer down")
+    assert [cause.diagnosis.severity for cause in status.causes] == ["critical"]
+    assert blocked.ticket.severity == blocked.alerts[0].severity == "critical"
 
 
 def test_replay_reports_each_app(outage: Outage) -> None:

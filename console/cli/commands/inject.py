@@ -35,7 +35,7 @@ from console.cli.options.inject_arguments import (
     reject_extra_targets,
 )
 from console.cli.options.option_groups import ClusterArgs
-from console.cli.output.inject_result import print_injections, print_outcome, print_preview, print_reverts
+from console.cli.output.inject_result import find_record, print_injections, print_outcome, print_preview, print_reverts
 from console.cli.output.standard_streams import OutputLostError
 from console.faults.preview.expected_effect import needs_rates
 from console.faults.safety import guard
@@ -68,6 +68,8 @@ BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate need
 RATES_TIMEOUT_S = 8.0
 REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
 _SETTLE_S = 0.5
+_CLIENTS_SOURCE = "clients"
+_IMPACT_SETTLE_S = 3.5  # The next samples can still change the length of a stall.
 _EventKey = tuple[str, int]  # A timeline event's key or text, and the number of its occurrence.
 _REVERT_GRACE_S = 90  # How long a watch waits for the revert after the fault expires.
 _USAGE_REFUSALS = (
@@ -100,7 +102,11 @@ _Outcome = tuple[Injection, ...] | Refusal | Preview  # A dry run always yields 
     metavar="NAME=VALUE",
     help="Set a fault parameter; same as NAME=VALUE after the target.",
 )
-@click.option("--watch", is_flag=True, help="Wait until the fault ends; ctrl+c reverts it. Implied by --sim.")
+@click.option(
+    "--watch",
+    is_flag=True,
+    help="Wait until the fault ends, and report its impact; ctrl+c reverts it. Implied by --sim.",
+)
 @click.option(
     "--abort-if",
     multiple=True,
@@ -177,7 +183,7 @@ def inject(
         reverts_own_only=True,
         detaches_if_locked=True,
     )
-    options = replace(options, checks_database=False)
+    options = replace(options, checks_database=False, monitors_sql=bool(should_watch))
     configured = map(parse_condition, options.settings.safety.abort_if)
     needs_monitor = any(each.needs_monitoring for each in configured) and not (should_watch or dry_run)
     if needs_monitor and not abort_monitor.is_monitor():
@@ -330,6 +336,31 @@ class _TimelineWatcher:
         self._printed = {key for key, _ in self._identify_events()}
         self._seen_at: dict[tuple[_EventKey, TimelineEvent], float] = {}  # When each unprinted event last changed.
 
+    async def wait_for_baseline(self) -> None:
+        """On a cluster with TiDB, wait for a baseline of the SQL clients, and warn if their apps are not measured."""
+        from console.cli.impact_waits import SQL_BASELINE_TIMEOUT_S, has_sql_baseline
+        from console.cli.output.watched_impact import explain_uncounted_apps
+
+        if not has_sql_baseline(self._session.view()):
+            self._print_note("measuring the baseline of the SQL clients before injecting")
+            await self._print_events_until(lambda: has_sql_baseline(self._session.view()), SQL_BASELINE_TIMEOUT_S)
+        if warning := explain_uncounted_apps(self._session.cluster):
+            self._print_note(warning)
+
+    async def wait_for_final_impact(self, injection_id: str) -> None:
+        """Wait until clients have recovered from a fault that has ended, so that their stalls are not cut short."""
+        from console.cli.impact_waits import RECOVERY_TIMEOUT_S, is_impact_final
+
+        def is_final() -> bool:
+            view = self._session.view()
+            return is_impact_final(find_record(view, injection_id), view)
+
+        await self._print_events_until(is_final, RECOVERY_TIMEOUT_S)
+
+    def _print_note(self, text: str) -> None:
+        if not self._quiet:
+            _print_event(self._session.now(), "console", text)
+
     async def wait_for_end(self, injection_ids: Sequence[str], timeout_s: float) -> None:
         """Wait until none of these injections is active."""
 
@@ -349,20 +380,21 @@ class _TimelineWatcher:
 
     async def _print_events_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
         def poll() -> bool:
-            self.print_new_events(_SETTLE_S)
+            self.print_new_events(only_settled=True)
             return condition()
 
         await self._session.wait_until(poll, timeout_s)
 
-    def print_new_events(self, settle_s: float = 0.0) -> None:
-        """Print the events that are not printed yet, and have not changed for `settle_s`."""
+    def print_new_events(self, *, only_settled: bool = False) -> None:
+        """Print the events that are not printed yet, or only those that have stopped changing."""
         now = time.monotonic()
         unprinted = {key: event for key, event in self._identify_events() if key not in self._printed}
         self._seen_at = {version: self._seen_at.get(version, now) for version in unprinted.items()}
         for key, event in unprinted.items():
-            if not self._quiet and now - self._seen_at[key, event] >= settle_s:
+            settle_s = _IMPACT_SETTLE_S if event.source == _CLIENTS_SOURCE else _SETTLE_S
+            if not self._quiet and (not only_settled or now - self._seen_at[key, event] >= settle_s):
                 self._printed.add(key)
-                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
+                _print_event(event.t, event.source, event.text)
 
     def _identify_events(self) -> Iterator[tuple[_EventKey, TimelineEvent]]:
         """Yield each event with its identity. Its position and time cannot be used, because both can change."""
@@ -373,6 +405,10 @@ class _TimelineWatcher:
             yield (name, counts[name]), event
 
 
+def _print_event(t: float, source: str, text: str) -> None:
+    click.echo(f"{t:8.1f}  {source:<10} {text}")
+
+
 async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
     from console.faults.kind import finish_despite_cancel
@@ -381,6 +417,8 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
     watcher = _TimelineWatcher(session, quiet=as_json or options.detached)
     try:
         await _require_observed(session)
+        if options.monitors_sql and not options.read_only:
+            await watcher.wait_for_baseline()
         began = session.now()
         if conditions := [parse_condition(text) for text in (*request.abort_if, *options.settings.safety.abort_if)]:
             await session.wait_until(lambda: _can_evaluate(conditions, session.view()), BASELINE_TIMEOUT_S)
@@ -394,6 +432,8 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
         longest_s = max(injection.expires_wall - injection.began_wall for injection in session.view().injections)
         await watcher.wait_for_end(injection_ids, longest_s + _REVERT_GRACE_S)
         await watcher.wait_for_revert_result(since=began)
+        if options.monitors_sql:
+            await watcher.wait_for_final_impact(injection_ids[0])
         watcher.print_new_events()
     except asyncio.CancelledError:
         with suppress(OutputLostError):  # The revert must still run.

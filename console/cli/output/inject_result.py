@@ -17,6 +17,8 @@ from console.util.safe_output import clean_line
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
+    from console.model.injections.fault_record import FaultRecord
+    from console.model.view import View
     from console.session.live import Session
 
 _LABEL_WIDTH = 14
@@ -100,9 +102,21 @@ def print_reverts(reverts: Sequence[Revert]) -> None:
         set_exit_code(ExitCode.ROLLBACK)
 
 
+def find_record(view: View, injection_id: str) -> FaultRecord | None:
+    """Return the record of the request that an injection belongs to."""
+    for record in view.fault_records:
+        if any(injection.id == injection_id for injection in record.injections):
+            return record
+    return None
+
+
 def print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
-    """Print how the watched injections ended, and return the exit code."""
-    injections = [injection for injection in session.view().injections if injection.id in ids]
+    """Print the client impact of the watched injections and how they ended, and return the exit code."""
+    from .watched_impact import impact_to_data, list_impact_lines
+
+    view = session.view()
+    record = find_record(view, ids[0])
+    injections = [injection for injection in view.injections if injection.id in ids]
     abort_reasons = {
         injection_id: str(condition)
         for injection_id, condition in session.operations.tripped.items()
@@ -117,8 +131,11 @@ def print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
     set_exit_code(code)
 
     if as_json:
-        emit_json([{**to_data(injection), "aborted": abort_reasons.get(injection.id)} for injection in injections])
+        impact = None if record is None else impact_to_data(record, view.cluster)
+        emit_json([{**to_data(each), "aborted": abort_reasons.get(each.id), "impact": impact} for each in injections])
     else:
+        if record is not None:
+            click.echo("\n".join(list_impact_lines(record, view.cluster)))
         for injection in injections:
             click.echo(f"{injection.id}: {injection.kind} on {injection.component}: {_describe_state(injection)}")
         for reason in abort_reasons.values():

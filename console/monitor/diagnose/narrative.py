@@ -12,12 +12,12 @@ from typing import NamedTuple
 from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
-from console.model.impact_periods import ImpactType
+from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
 from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
-from console.monitor.impact.app_text import list_stalled
+from console.monitor.impact.app_text import list_stalled, totals_show_worst_stall
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
@@ -155,7 +155,8 @@ def diagnose(
     onset = incident.began if known_start is None else known_start
     is_over = incident.cause_ended is not None
     ambiguity = None if is_over else find_ambiguity(hypotheses)
-    stalled = impact if impact.stalled_s else next(iter(list_stalled(impact).values()), impact)
+    has_worst_stall = impact.stalled_s and (impact.source is not Source.TIDB or totals_show_worst_stall(impact))
+    stalled = impact if has_worst_stall else next(iter(list_stalled(impact).values()), impact)
     stalled_s = None if stalled.stalled_s is None else round(stalled.stalled_s, 1)
     return Diagnosis(
         fault=best.fault,

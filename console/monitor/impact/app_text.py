@@ -9,6 +9,8 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.app_traffic import OTHER_APPS
 from console.util.formatting import join_words
 
+from .thresholds import MIN_MISSED_S
+
 MAX_NAMED_APPS = 3
 
 
@@ -48,6 +50,12 @@ def list_instead_of_totals(summary: ImpactSummary) -> dict[str, ImpactSummary]:
 
 def list_stalled(summary: ImpactSummary) -> dict[str, ImpactSummary]:
     return {name: app for name, app in list_affected(summary).items() if app.stalled_s}
+
+
+def totals_show_worst_stall(summary: ImpactSummary) -> bool:
+    """Return whether no app has stalled for clearly longer than all clients together."""
+    max_stalled_s = (summary.stalled_s or 0.0) + MIN_MISSED_S
+    return all((app.stalled_s or 0.0) <= max_stalled_s for app in list_stalled(summary).values())
 
 
 def list_down(summary: ImpactSummary, *, is_ongoing: bool = False) -> dict[str, ImpactSummary]:

@@ -88,8 +88,18 @@ def summarize_faults(
             else NO_MEASUREMENT
             for name, each in by_app.items()
         }
-        summaries[fault.key] = replace(summaries[fault.key], apps=apps)
+        summaries[fault.key] = _add_apps(summaries[fault.key], apps)
     return summaries
+
+
+def _add_apps(totals: ImpactSummary, apps: dict[str, ImpactSummary]) -> ImpactSummary:
+    """Add the apps to a summary. TiDB's totals can recover while an app is still stalled, but clients have not."""
+    if totals.source is not Source.TIDB or totals.recovered is None:
+        return replace(totals, apps=apps)
+    stalls = [stall for app in apps.values() for stall in app.select(ImpactType.STALLED)]
+    if any(stall.is_ongoing for stall in stalls):
+        return replace(totals, apps=apps, recovered=None)
+    return replace(totals, apps=apps, recovered=max([totals.recovered, *(stall.ended for stall in stalls)]))
 
 
 def _was_served(app: ClientImpact, fault: FaultSpan) -> bool:

@@ -16,16 +16,19 @@ from .app_text import (
     list_affected,
     list_instead_of_totals,
     list_unaffected,
+    totals_show_worst_stall,
 )
 from .thresholds import DEGRADED_SHARE, MIN_MISSED_S
 
 NOT_MEASURED = "Client impact was not measured."
+APPS_NOT_MEASURED = "These are TiDB's totals, which can hide a stalled app."
 OTHERS_NOT_MEASURED = "Other clients were not measured."
 REPORTED_ELSEWHERE = "Client impact is reported under another incident."
 STALLED_ELSEWHERE = "Clients are still stalled. The stall is reported under another incident."
 SEE_OTHER_INCIDENT = "see other incident"
 MAX_NOISE_SHARE = 0.1  # a rate this close to the baseline is displayed as the baseline
 MIN_TRICKLE_SHARE = 0.03  # a stall with this much of the baseline throughput is described as partial
+ALL_APPS = "All apps together"
 _SUBJECT_BY_SOURCE = {
     Source.APPLICATION: "The app",
     Source.CLIENT: "Clients",
@@ -129,7 +132,7 @@ def format_length(period: ImpactPeriod, *, is_final: bool = True) -> str:
     if period.is_start_unknown or period.is_end_unknown or (period.is_ongoing and not is_final):
         return f"{duration} or more"
     is_upper_bound = period.unmeasured and not period.is_ongoing
-    return f"up to {format_duration(math.ceil(period.seconds))}" if is_upper_bound else duration
+    return f"up to {math.ceil(period.seconds)}s" if is_upper_bound else duration  # Minutes could be rounded down.
 
 
 def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
@@ -183,7 +186,11 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool, names_unaffe
         apps.append(f"{format_subject(unaffected, is_past=not is_open)} unaffected.")
     # TiDB's totals add nothing to the apps, unless they show that nobody was served.
     is_total = summary.source is not Source.TIDB or (summary.stalled_s and not list_unaffected(summary))
-    return [*_describe_all_clients(summary, is_open=is_open), *apps] if is_total and summary.periods else apps
+    if not is_total or not summary.periods:
+        return apps
+    totals = _describe_all_clients(summary, is_open=is_open)
+    is_app_worse = summary.source is Source.TIDB and not totals_show_worst_stall(summary)
+    return [*apps, *totals] if is_app_worse else [*totals, *apps]
 
 
 def _describe_apps(summary: ImpactSummary, *, is_open: bool) -> list[str]:
@@ -234,7 +241,8 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     stalls = summary.select(ImpactType.STALLED)
     if stalls:
         has_recovered = is_open and not summary.is_ongoing and not summary.is_end_unknown
-        sentences.append(_describe_stalls(stalls, source, mentions_recovery=has_recovered))
+        subject = ALL_APPS if source is Source.TIDB and list_affected(summary) else _SUBJECT_BY_SOURCE[source]
+        sentences.append(_describe_stalls(stalls, source, subject, mentions_recovery=has_recovered))
 
     slowdowns = summary.select(ImpactType.DEGRADED)
     latency = summary.find_longest(ImpactType.HIGH_LATENCY)
@@ -256,11 +264,10 @@ def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     return sentences
 
 
-def _describe_stalls(stalls: list[ImpactPeriod], source: Source, *, mentions_recovery: bool) -> str:
+def _describe_stalls(stalls: list[ImpactPeriod], source: Source, subject: str, *, mentions_recovery: bool) -> str:
     length = _format_stalls(stalls)
     if source is Source.STORES:
         return f"Store metrics show that clients stalled for about {length}."
-    subject = _SUBJECT_BY_SOURCE[source]
     verb = "has" if source is Source.APPLICATION else "have"
     if stalls[-1].is_ongoing and stalls[-1].is_continuation:
         return f"{subject} stalled before this fault, and {verb} been stalled for another {length}."

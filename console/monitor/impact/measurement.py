@@ -22,6 +22,7 @@ from .merging import add_probe_periods, interpret_server_periods
 from .reference_rates import list_load_changes
 from .thresholds import HOLD_S, MAX_BRIDGED_S, MAX_DETECTION_LAG_S, MAX_INTERVALS, MAX_MISSING_SAMPLES, RELEARN_S
 from .tool_downtime import add_downtimes
+from .total_stalls import correct_total_stalls
 from .tracks import ApplicationTrack, ProbeTrack, TrafficTrack
 
 
@@ -150,6 +151,7 @@ class ImpactLog:
         periods = self._select_recent(traffic, is_live=is_reporting)
         if traffic.source.is_server_side:
             periods = interpret_server_periods(periods, self._faults, _list_probe_stalls(probe_periods, traffic.source))
+            periods = list(correct_total_stalls(periods, impact.apps.values()))
         downtimes = [each for each in _list_downtimes(cluster) if (each.ended or math.inf) > self._final_until]
         periods = add_downtimes(periods, downtimes, traffic.samples, cluster.t)
         if is_overdue:

@@ -55,6 +55,8 @@ def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: Inj
     incident = diagnosed.incident
     if injection.called is None:
         return False
+    if incident.ended is not None and incident.ended < injection.called - CLOCK_TOLERANCE_S:
+        return False  # Its findings still record the later returns of their symptoms.
     end = fault.find_end(injection)
     if fault.is_momentary:
         end += ONSET_TOLERANCE_S

@@ -136,6 +136,8 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
     wording = _WORDS_BY_IMPACT_TYPE[period.type]
     end_text = wording.end_text.format(duration=format_length(period), errors=pluralize(period.errors, "error"))
+    if period.source is Source.TIDB and period.type is ImpactType.STALLED:  # An app can stall for much longer.
+        end_text += " (TiDB's totals)"
     alike = [each for each in record.impact.periods if (each.source, each.type) == (period.source, period.type)]
     key = f"{record.key}/{source}/{period.type.name}/{alike.index(period)}"
 

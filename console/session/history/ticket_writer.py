@@ -36,6 +36,7 @@ from console.monitor.detect.crashes import list_incident_crashes
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.app_text import format_apps, list_affected, list_down
 from console.monitor.impact.impact_text import summarize_impact
+from console.session.fault_records.attribution import CLOCK_TOLERANCE_S
 from console.session.resources import SessionResources
 from console.storage import Database, StorageError, tickets
 from console.storage.fault_times import link_to_faults
@@ -106,6 +107,7 @@ class TicketWriter:
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._active_injections: dict[str, Injection] = {}  # hidden until they are reverted
+        self._earlier_incidents: dict[str, set[str]] = {}  # by injection; it cannot have caused their tickets
         self._reverted_injections: deque[Injection] = deque(maxlen=MAX_WAITING_EVENTS)
         self._ended_runs: deque[_EndedRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._next_old_check = MIN_HEALTHY_S  # on the session clock
@@ -120,8 +122,9 @@ class TicketWriter:
                 pass  # nothing to queue, but wake the writer
             case DiagnosisDone(_, answer) if answer.status is DiagnosisStatus.DONE:
                 self._answers.append(answer)
-            case Injected(_, _, injection):
+            case Injected(_, began, injection):
                 self._active_injections[injection.id] = injection
+                self._earlier_incidents[injection.id] = self._list_reported_before(began)
             case FaultRemoved(_, injection) if injection.id in self._active_injections:
                 self._reverted_injections.append(self._active_injections.pop(injection.id))
             case RunEnded(_, ended_run):
@@ -129,6 +132,11 @@ class TicketWriter:
             case _:
                 return
         self._wake.set()
+
+    def _list_reported_before(self, t: float) -> set[str]:
+        """Return the IDs of the incidents that opened before `t`, and have a ticket or are about to get one."""
+        earlier = (each for each in self._diagnosed() if each.incident.opened < t - CLOCK_TOLERANCE_S)
+        return {each.incident.id for each in earlier if each.incident.id in self._written or self._needs_write(each)}
 
     async def run(self) -> None:
         """Write changes until canceled."""
@@ -344,7 +352,8 @@ class TicketWriter:
             record = self._find_record(injection.id)
             incident_ids = []
             if record is not None:
-                incident_ids = [each.incident.id for each in record.incidents]
+                earlier_ids = self._earlier_incidents.get(injection.id, set())
+                incident_ids = [each.incident.id for each in record.incidents if each.incident.id not in earlier_ids]
             if awaiting_ticket.intersection(incident_ids):
                 continue
 
@@ -358,6 +367,7 @@ class TicketWriter:
             for ticket_id in ticket_ids:
                 await tickets.link_ticket(db, injector, ticket_id, injection=text)
             self._reverted_injections.remove(injection)
+            self._earlier_incidents.pop(injection.id, None)
 
     async def _link_experiment_runs(self, db: Database) -> None:
         while self._ended_runs:

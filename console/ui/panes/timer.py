@@ -29,6 +29,7 @@ from console.monitor.impact.app_text import (
     list_affected,
     list_instead_of_totals,
     list_stalled,
+    totals_show_worst_stall,
 )
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
@@ -150,7 +151,7 @@ def _choose_shown_app(record: FaultRecord) -> str | None:
     """Return the worst affected app, unless the totals show as much."""
     impact = record.impact
     stalled_count = len(list_stalled(impact))
-    if impact.periods and (not stalled_count or (impact.stalled_s and stalled_count > 1)):
+    if impact.periods and (not stalled_count or (stalled_count > 1 and totals_show_worst_stall(impact))):
         return None
     return next(iter(list_instead_of_totals(impact)), None)
 

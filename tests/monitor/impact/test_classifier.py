@@ -17,14 +17,16 @@ import random
 import pytest
 
 from console.model.application import Period
-from console.model.cluster import SqlServer
+from console.model.cluster import Cluster, SqlServer, Workload
 from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord
+from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.baseline import Baseline, RatedSample
 from console.monitor.impact.classifier import classify_samples
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.impact_text import describe_impact, summarize_impact
+from console.monitor.impact.measurement import ImpactLog
 from console.session.fault_records.events import list_record_events
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
@@ -267,3 +269,24 @@ def test_periods_of_any_traffic_lie_within_the_samples(load: dict[str, bool], se
     cluster = build_cluster(percents, calm_ops=rng.choice(levels), **load)
     for period in measure_impact(cluster, rng.choice([(), DURING_FAULT])).periods:
         assert 0 <= period.began <= period.ended <= cluster.t
+
+
+def test_slowdown_ends_where_bursts_make_up_for_it() -> None:
+    impact = measure_impact(build_cluster([40] * 6 + [400, 70] * 5), DURING_FAULT)
+    assert list_periods(impact) == [("degraded", 0, 6)]
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_every_slowdown_of_bursty_traffic_is_a_drop(seed: int) -> None:
+    """The log settles parts of a period as it goes, and a later injection splits it."""
+    rng = random.Random(seed)
+    cluster = build_cluster([35] * 6 + [rng.choice([35, 35, 60, 75, 100, 300]) for _ in range(90)])
+    log = ImpactLog()
+    log.injected = DURING_FAULT
+    drops = []
+    for count in range(FAULT_AT + 6, len(cluster.workload.intervals), 3):
+        impact = log.update(Cluster(t=count, workload=Workload(cluster.workload.intervals[:count])))
+        summary = summarize_span(impact, rng.uniform(FAULT_AT, count), is_exact=True)
+        slowdowns = [each for each in (*impact.periods, *summary.periods) if each.type is ImpactType.DEGRADED]
+        drops += [1 - each.mean_ops / each.baseline_ops for each in slowdowns]
+    assert min(drops) >= 0.05

@@ -95,6 +95,16 @@ def test_incident_of_another_component_or_time_is_ignored() -> None:
     assert all(detected_at is None for _, detected_at in tracker.latest_injected.lanes)
 
 
+def test_ended_incident_is_ignored_although_its_symptom_returns() -> None:
+    tracker = FaultTracker(ImpactLog())
+    ended = build_incident(began=10.0, ended=20.0, docker=10.0)
+    returned = replace(ended.incident.findings[0], again=52.0)
+
+    update(tracker, [build_injection(t=48.0)], [replace_findings(ended, returned)])
+
+    assert tracker.latest_injected.incidents == ()
+
+
 def test_revert_and_recovery_are_timed_separately() -> None:
     tracker = FaultTracker(ImpactLog())
     update(tracker, [build_injection()], [build_incident(began=10.1, docker=10.2)])

@@ -32,14 +32,14 @@ from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.measurement import ImpactLog
-from console.reports.kpi import DOWN_SYMPTOMS
+from console.reports.kpi import DOWN_SYMPTOMS, list_outages
 from console.session.fault_records.impact import align_ended_incidents
 from console.session.fault_records.tracker import FaultTracker
 from console.session.history import ticket_writer
 from console.session.history.ticket_writer import MIN_HEALTHY_S, TicketWriter
 from console.session.history.tickets import Tickets
 from console.session.resources import SessionResources
-from console.storage import Database
+from console.storage import Database, tickets
 from console.storage.leases import CONSOLE_LEASE
 from console.util.host_identity import read_boot_clock, read_boot_id
 from console.util.structs import replace
@@ -325,6 +325,19 @@ async def test_ticket_names_the_injection_only_after_the_reveal(session: TicketS
     assert ticket.injection == ""
     (ticket,) = await session.update_tickets(FaultRemoved(t=108.0, injection=KILL_INJECTION))
     assert ticket.injection == "kill on tikv1 (x1)"
+
+
+async def test_ticket_is_not_blamed_on_a_later_fault(session: TicketSession) -> None:
+    """The fault adds a symptom to the incident, which had already begun for another reason."""
+    earlier = replace_incident(build_diagnosed_incident(), began=40.0, opened=41.0)
+    session.incidents = [earlier]
+    await session.update_tickets(Injected(t=100.0, began=99.9, injection=KILL_INJECTION, shown=KILL_INJECTION))
+    (ticket,) = await session.update_tickets(FaultRemoved(t=108.0, injection=KILL_INJECTION))
+
+    assert session.find_record("x1").has_incident(earlier.incident.id)
+    assert ticket.injection == ""
+    history = ticket, await tickets.list_entries(session.db, ticket.id)
+    assert [outage.ticket for outage in list_outages([history], until=WALL_OFFSET + 200)] == [ticket.id]
 
 
 async def test_diagnosis_and_run_that_precede_ticket_are_linked(session: TicketSession) -> None:
