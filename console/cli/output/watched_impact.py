@@ -35,12 +35,12 @@ def list_impact_lines(record: FaultRecord, cluster: Cluster) -> Iterator[str]:
     """Yield a line for each SQL app, worst first. TiDB's totals are listed only if they add to those lines."""
     impact = record.impact
     affected = list_affected(impact)
-    is_covered_by_apps = impact.source is Source.TIDB and bool(impact.apps) and not impact.stalled_s
+    adds_to_apps = impact.stalled_s or (impact.periods and not affected)
     for name, app in (affected | impact.apps).items():
         effects = summarize_impact(app, is_final=False, names_clients=False)
         gaps = " (partly not measured)" if app.periods and not app.is_complete else ""
         yield clean_line(f"impact on {name}: {effects}{gaps}", MAX_LINE_LENGTH)
-    if not is_covered_by_apps:
+    if impact.source is not Source.TIDB or not impact.apps or adds_to_apps:
         totals = summarize_impact(replace(impact, apps={}), is_final=False)
         yield f"impact in TiDB's totals: {totals}" if impact.source is Source.TIDB else f"impact: {totals}"
     yield from (f"warning: {text}" for text in _list_warnings(record, cluster))

@@ -173,7 +173,11 @@ def test_clients_recover_with_the_last_app() -> None:
     _, impact = measure_with_totals(total_stall=Period(40, 50), app_stall=Period(40, 56))
     summary = summarize_span(impact, 40, is_exact=True)
     assert summary.recovered == 56
-    assert describe_impact(summary, is_open=False) == ("shop stalled 16s. mailer was unaffected.")
+    summary = replace(summary, apps=dict.fromkeys(("search", "shop"), summary.apps["shop"]))
+    assert (
+        describe_impact(summary, is_open=False)
+        == "search stalled 16s. shop stalled 16s. All apps together stalled for 10s."
+    )
 
 
 def test_downtime_does_not_grow_while_polls_are_late() -> None:
