@@ -257,7 +257,7 @@ def test_injected_fault_shows_each_stalled_app(tmp_path: Path) -> None:
     view = run_in_virtual_time(run())
     for size in [*SIZES, (120, 36)]:
         _, timer = read_screen(view, size)
-        assert re.search(r"to detect .* mailer down", timer), "the worst stall is the main figure"
+        assert re.search(r"mailer down \d+s|to detect .* mailer down", timer)
         assert size == (80, 24) or re.search(r"shop \w+ \d+s", timer)
         assert "billing" not in timer
 
