@@ -19,6 +19,7 @@ from console.util.structs import replace
 from .recovery import find_recovery, list_client_samples
 from .splitting import split_period
 from .thresholds import (
+    CAUGHT_UP_SHARE,
     DEGRADED_SHARE,
     HOLD_S,
     IMMEDIATE_ONSET_S,
@@ -74,7 +75,7 @@ def summarize_faults(
             continue
         for part in _split_at_injections(period, rivals, impact):
             owner = _find_owner(part, rivals, impact)
-            if owner is not None:
+            if owner is not None and not _is_catch_up(part):
                 owned.append((part, owner))
     summaries = {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
     if not impact.apps:
@@ -87,8 +88,18 @@ def summarize_faults(
             else NO_MEASUREMENT
             for name, each in by_app.items()
         }
-        summaries[fault.key] = replace(summaries[fault.key], apps=apps)
+        summaries[fault.key] = _add_apps(summaries[fault.key], apps)
     return summaries
+
+
+def _add_apps(totals: ImpactSummary, apps: dict[str, ImpactSummary]) -> ImpactSummary:
+    """Add the apps to a summary. TiDB's totals can recover while an app is still stalled, but clients have not."""
+    if totals.source is not Source.TIDB or totals.recovered is None:
+        return replace(totals, apps=apps)
+    stalls = [stall for app in apps.values() for stall in app.select(ImpactType.STALLED)]
+    if any(stall.is_ongoing for stall in stalls):
+        return replace(totals, apps=apps, recovered=None)
+    return replace(totals, apps=apps, recovered=max([totals.recovered, *(stall.ended for stall in stalls)]))
 
 
 def _was_served(app: ClientImpact, fault: FaultSpan) -> bool:
@@ -136,6 +147,13 @@ def _split_at_injections(
             earlier, period = split_period(period, t, impact)
             yield earlier
     yield period
+
+
+def _is_catch_up(part: ImpactPeriod) -> bool:
+    """Return whether a part of a slowdown has only the bursts that followed it, and so was not slow itself."""
+    if part.type is not ImpactType.DEGRADED or part.baseline_ops is None:
+        return False
+    return part.mean_ops > CAUGHT_UP_SHARE * part.baseline_ops
 
 
 def _is_client_stopped(period: ImpactPeriod) -> bool:
