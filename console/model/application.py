@@ -134,6 +134,7 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
     paused: bool = False  # no probe was sent, because the verify command needs an idle app
     hung_s: float = 0.0  # age of the oldest hung request, even if its probe has timed out; only during TiDB faults
     timed_out: tuple[float, ...] = ()  # those of `failed` that got no response in time
+    ended_hangs: tuple[tuple[float, float], ...] = ()  # when each hung request that got a response was sent and ended
 
 
 class SqlRound(Struct, frozen=True, omit_defaults=True):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
+from functools import partial
 from typing import Any
 
-from console.model.application import ProbeResult
+from console.model.application import Period, ProbeResult
+from console.monitor.impact.thresholds import MIN_HUNG_S
 from console.monitor.observe.clock import Clock
 
 MAX_HUNG_REQUESTS = 3  # each holds a connection or one of the `MAX_CHECKS` slots
@@ -22,6 +24,7 @@ class HungRequests:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._sent_at: dict[asyncio.Task[ProbeResult], float] = {}
+        self._ended: list[Period] = []
         self._is_closed = False
 
     @property
@@ -30,10 +33,22 @@ class HungRequests:
         now = self._clock.now()
         return now - min(self._sent_at.values(), default=now)
 
+    def take_ended(self) -> list[Period]:
+        """Return the hung requests that have got a response since the last call."""
+        ended = self._ended
+        self._ended = []
+        return ended
+
+    def _note_response(self, sent_at: float, task: asyncio.Task[ProbeResult]) -> None:
+        period = Period(sent_at, self._clock.now())
+        if not task.cancelled() and period.seconds >= MIN_HUNG_S:
+            self._ended.append(period)
+
     async def send(self, request: Coroutine[Any, Any, ProbeResult]) -> ProbeResult:
         """Return the result of a request. If the caller times out, the request continues in the background."""
         sent_at = self._clock.now()
         task = asyncio.create_task(request)
+        task.add_done_callback(partial(self._note_response, sent_at))
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:

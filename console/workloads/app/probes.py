@@ -202,8 +202,10 @@ class Prober:
             phase = ApplicationPhase.STARTING
         waited_s = now - min(self._pending, default=now)
         hung_s = 0.0
+        ended_hangs = []
         if self._hung_requests is not None:  # A proxy can end a hang before the probe times out.
             hung_s = max(self._hung_requests.oldest_age_s, waited_s if waited_s >= MIN_HUNG_S else 0.0)
+            ended_hangs = self._hung_requests.take_ended()
 
         report = ApplicationReport(
             phase=phase,
@@ -220,5 +222,8 @@ class Prober:
             panics=self._application.take_panics(),
             end=end,
             hung_s=round(hung_s, AGE_DIGITS),
+            ended_hangs=tuple(
+                (round(now - sent, AGE_DIGITS), round(now - ended, AGE_DIGITS)) for sent, ended in ended_hangs
+            ),
         )
         self._emit(Observation(now, APPLICATION, REPORT_KIND, msgspec.to_builtins(report)))

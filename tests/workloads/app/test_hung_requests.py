@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import Mock
+
+import pytest
 
 from console.model.application import ProbeResult
 from console.monitor.observe.clock import Clock
+from console.monitor.observe.supervised_source import run_concurrently
+from console.monitor.state import fold_all
+from console.session.simulation.virtual import LoopClock
+from console.util.virtual_time import run_in_virtual_time
 from console.workloads.app.hung_requests import MAX_HUNG_REQUESTS, HungRequests
+from console.workloads.app.probes import Prober
 
 
 async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
@@ -43,3 +51,23 @@ async def test_timed_out_requests_continue_until_answered_or_closed() -> None:
     await settle()
     assert pending == set()
     assert hung_requests.oldest_age_s == 0
+
+
+@pytest.mark.parametrize("seconds", [7.9, 30.2])
+def test_hang_is_measured_until_its_response_and_not_only_until_the_last_report(seconds: float) -> None:
+    delays = iter([seconds])
+
+    async def probe(_: str) -> ProbeResult:
+        await asyncio.sleep(next(delays, 0))
+        return ProbeResult()
+
+    async def run() -> list:
+        observations = []
+        application = Mock(probe=probe, end="", take_panics=tuple)
+        prober = Prober(application, Mock(), 10, LoopClock(0.0), observations.append)
+        async with prober.watch_hangs(), run_concurrently("probes", prober.run()):
+            await asyncio.sleep(40)
+        return observations
+
+    (hang,) = fold_all(run_in_virtual_time(run())).application.hangs
+    assert hang.seconds == pytest.approx(seconds, abs=0.01)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import reduce
 from itertools import pairwise
 
 import msgspec
@@ -98,6 +99,7 @@ def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
 
 def _is_valid_report(report: ApplicationReport) -> bool:
     ages = (*report.passed, *report.failed, *report.timed_out, report.waited_s, report.hung_s)
+    ages += tuple(age for hang in report.ended_hangs for age in hang)
     return (
         MIN_REPORT_S <= report.seconds < math.inf
         and 0 < report.within_s < math.inf
@@ -146,11 +148,15 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
         verifications=before.verifications,
         has_verified=before.has_verified,
         is_paused=report.paused,
-        hangs=_add_hang(before.hangs, Period(t - report.hung_s, t)),
+        hangs=reduce(_add_hang, _list_hangs(report, t), before.hangs),
         sql_rounds=before.sql_rounds,
         error_count=before.error_count + len(new_failures) - timeout_count,
         timeout_count=before.timeout_count + timeout_count,
     )
+
+
+def _list_hangs(report: ApplicationReport, t: float) -> list[Period]:
+    return [*(Period(t - sent, t - ended) for sent, ended in report.ended_hangs), Period(t - report.hung_s, t)]
 
 
 def _add_hang(hangs: tuple[Period, ...], hang: Period) -> tuple[Period, ...]:
