@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Any
+
+import aiomysql
 
 from console.model.sql.error_codes import OTHER_CODE, TIMEOUT_CODE, describe_code
 from console.model.sql.sql_evidence import ConnectResult, InspectionTopic, SqlInspection
@@ -80,16 +83,15 @@ class SqlAccess:
                     (await self._connect_simulated(host)).close()
                 else:
                     is_connecting = True
-                    reader, writer = await asyncio.open_connection(host, port, all_errors=True)
+                    reader, writer = await _connect(host, port)
                     is_connecting = False
                     with contextlib.closing(writer):
                         await reader.readexactly(_GREETING_BYTES)
         except ConnectionRefusedError:
             return ConnectResult.REFUSED
-        except Exception as error:  # noqa: BLE001 - every failure is a result
+        except (OSError, EOFError, UnicodeError, aiomysql.Error) as error:
             if is_connecting:
-                is_refused = isinstance(error, ExceptionGroup) and error.subgroup(ConnectionRefusedError)
-                return ConnectResult.REFUSED if is_refused else ConnectResult.UNREACHABLE
+                return ConnectResult.UNREACHABLE
             return _RESULT_BY_CODE.get(sql_errors.classify_error(error), ConnectResult.ACCEPTED)
         return ConnectResult.ACCEPTED
 
@@ -282,3 +284,17 @@ class SqlAccess:
     def _block_logins(self, problem: str) -> None:
         self._is_blocked = True
         self.login_problem = problem
+
+
+async def _connect(host: str, port: int | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Try each address of a host. If all fail, raise ConnectionRefusedError if any was refused, or else OSError.
+
+    `open_connection` merges the errors of several addresses into text, and uvloop lacks its `all_errors` option.
+    """
+    errors = []
+    for *_, address in await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM):
+        try:
+            return await asyncio.open_connection(str(address[0]), port)
+        except OSError as error:
+            errors.append(error)
+    raise max(errors, key=lambda error: isinstance(error, ConnectionRefusedError))

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, Mock
 
 import aiomysql
 import pytest
+import uvloop
 
 from console.model.sql.sql_evidence import ConnectResult, InspectionTopic
 from console.monitor.impact.sql_text import describe_statement
@@ -19,6 +20,7 @@ from console.tidb.login_history import LoginHistory
 from console.tidb.sql_access import SqlAccess
 from console.tidb.sql_inspection import MISSING_GRANT, STILL_RUNNING, inspect_sessions
 from console.util.secrets import SQL_PASSWORD_VARIABLE
+from tests.support.ports import reserve_port
 
 GREETING = b"\x01\x00\x00\x00\x0a"  # a MySQL packet header and protocol version 10
 ADDRESS = "127.0.0.1:4000"  # never contacted
@@ -262,3 +264,20 @@ async def test_login_outage_lasts_until_a_login_succeeds(log_in: AsyncMock, tmp_
     monkeypatch.setenv(SQL_PASSWORD_VARIABLE, "second-password")
     access.reload_credentials()
     assert await access.probe_login(ADDRESS) == (ConnectResult.ACCEPTED, "")
+
+
+@pytest.mark.parametrize("loop_factory", [asyncio.EventLoop, uvloop.new_event_loop], ids=["commands", "dashboard"])
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+def test_greeting_is_read_on_each_event_loop(loop_factory, host: str) -> None:
+    async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(bytes(64))
+        writer.close()
+
+    async def probe(port: int) -> list[ConnectResult]:
+        access = SqlAccess(SqlSettings(), Mock())
+        results = [await access.read_greeting(f"{host}:{port}")]
+        async with await asyncio.start_server(greet, "127.0.0.1", port):
+            return [*results, await access.read_greeting(f"{host}:{port}")]
+
+    with reserve_port() as port:
+        assert asyncio.run(probe(port), loop_factory=loop_factory) == [ConnectResult.REFUSED, ConnectResult.ACCEPTED]
