@@ -61,13 +61,14 @@ class AppNames:
                 names[database] = database
 
     def find(self, client: Client) -> str | None:
-        """Return a client's app, or None if it has done no work or its user has several apps."""
+        """Return a client's app, or None if it has done no work or its user may have several apps."""
         if client.database in self._merged:
             return client.database
         if name := self._names.get(client.user, {}).get(client.database):
             return name
         names = self.list_by_user(client.user)
-        return names[0] if len(names) == 1 else None
+        is_other_database = client.user == DEFAULT_USER and client.database not in ("", *names)
+        return names[0] if len(names) == 1 and not is_other_database else None
 
     def list_by_user(self, user: str) -> list[str]:
         """Return the apps in which a user has done work."""

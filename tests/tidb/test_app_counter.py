@@ -363,6 +363,12 @@ def test_earlier_outage_does_not_make_a_hung_statement_look_usual() -> None:
     assert tidb.repeat(12, lambda t: tidb.connect(BILLING, "insert", t + 1)) == ["billing"]
 
 
+def test_statement_of_root_in_another_database_is_not_credited_to_its_only_app() -> None:
+    tidb = start(Client("root", "shop"))
+    tidb.run(Client("root", "billing"))
+    assert tidb.poll().apps == {}
+
+
 def test_person_at_a_prompt_is_no_app() -> None:
     person = Client("admin", "shop")
     tidb = start(SHOP)
