@@ -18,6 +18,7 @@ from console.tidb.app_queries import MAX_DIGESTS, ServerCounters, Sessions, Stat
 from console.tidb.server_sessions import OpenSession, ServerSessions
 from console.tidb.sql_errors import SqlSetupError
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .sql_schedule import LOGIN_PERIOD_S
 
@@ -86,15 +87,20 @@ class AppPoller:
             self._retry_at = self._clock.now() + RETRY_DELAYS_S[min(self._failures, len(RETRY_DELAYS_S) - 1)]
             self._failures += 1
 
-        polled = await self._sessions.poll() if len(self._sessions) >= len(servers) else []
+        down = self._pipeline.cluster.apps.list_down()
+        polled = await self._sessions.poll() if down or len(self._sessions) >= len(servers) else []
         t = self._clock.now()
+        served = self._counter.list_served(polled) if down else ()
         if servers and len(polled) >= len(servers):
             self._failures = 0
             self._problem = ""
             await self._update_profiles(polled)
             latest = self._counter.count(t, polled, self._profiles)
         else:
-            latest = AppRound(problem=SERVER_MISSING if len(servers) > MAX_SERVERS else self._problem)
+            problem = SERVER_MISSING if len(servers) > MAX_SERVERS else self._problem
+            latest = AppRound(problem=problem)
+        if down and not latest.seconds:
+            latest = replace(latest, recovered=tuple(name for name in down if name in served))
         if latest != self._pipeline.cluster.apps.latest or latest.seconds or latest.poll_s:
             self._record(latest)
 

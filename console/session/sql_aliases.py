@@ -61,6 +61,7 @@ class SqlAliases:
     def _mask_round(self, latest: AppRound) -> AppRound:
         apps = self._rename(latest.apps)
         unmeasured = tuple(map(self._assign_alias, latest.unmeasured))
+        latest = replace(latest, recovered=tuple(map(self._assign_alias, latest.recovered)))
         suspects = tuple(map(self._assign_alias, latest.suspects))
         return replace(
             latest, apps=apps, unmeasured=unmeasured, suspects=suspects, problem=_ACCOUNT.sub("USER", latest.problem)

@@ -52,7 +52,8 @@ class _Tally:
     waiting: int = 0
     waited_s: int = 0
     pending: int = 0
-    pending_s: int = 0
+    pending_s: float = 0
+    failed_s: float = 0.0
     open_transactions: int = 0  # those that have sent a statement in this round
 
     def count_wasted(self, controls: Counter[tuple[str, Category]], *, is_writer: bool) -> int:
@@ -90,6 +91,7 @@ class AppCounter:
         self._shared_errors = SharedUserErrors()
         self._without_work = UsersWithoutWork()
         self._previous: dict[str, ServerCounters] = {}
+        self._last_seen: dict[str, ServerCounters] = {}  # unlike `_previous`, also in an incomplete poll
         self._polled_at = 0.0
         self._errors = Counter[tuple[str, str]]()  # not yet reported
         self._hidden_errors: dict[str, Counter[str]] = {}  # of the apps that were not measured in the last round
@@ -105,7 +107,7 @@ class AppCounter:
         """
         previous = self._previous if t - self._polled_at <= MAX_ROUND_AGE_S else {}
         seconds = t - self._polled_at
-        self._previous = {each.server: each for each in servers}
+        self._previous = self._last_seen = {each.server: each for each in servers}
         self._polled_at = t
         poll_s = _measure_poll(servers)
         if not all(each.is_summary_enabled and not each.is_truncated for each in servers):
@@ -144,11 +146,30 @@ class AppCounter:
             apps,
             unmeasured,
             tuple(suspects),
-            monitoring,
-            has_check,
-            max(1.0, round(polls, 2)),
-            poll_s,
+            monitoring=monitoring,
+            has_check=has_check,
+            polls=max(1.0, round(polls, 2)),
+            poll_s=poll_s,
         )
+
+    def list_served(self, servers: Sequence[ServerCounters]) -> set[str]:
+        """Return the apps that these servers have served since they were last seen, with no error or slow statement.
+
+        This needs no complete poll, because one server's successes prove that an app is not down.
+        """
+        served = set[str]()
+        doubtful = set[str]()
+        for after in servers:
+            before = self._last_seen.get(after.server, after)
+            users = {user for user, _ in _count_errors(after) - _count_errors(before)}
+            users |= {each.client.user for each in after.sessions if each.digest}
+            doubtful.update(name for user in users for name in (user, *self._names.list_by_user(user)))
+            for key, totals in after.statements.items():
+                client, category = key
+                if category is Category.WORK and totals.successes > before.statements.get(key, _NO_TOTALS).successes:
+                    served.add(self._names.find(client) or client.user)
+        self._last_seen = {each.server: each for each in servers}
+        return served - doubtful
 
     def _learn_writers(self, servers: Sequence[ServerCounters]) -> None:
         keys = (key for server in servers for key in server.statements)
@@ -208,6 +229,8 @@ class AppCounter:
                 continue
             succeeded = new.successes - old.successes
             name = self._names.find(client)
+            if name is None and category is Category.WORK and succeeded > 0:
+                self._without_work.note_success(client.user)
             if category in REQUEST_CATEGORIES:
                 controls[client.database, category] += succeeded
             elif category is Category.MONITORING or (name is None and category is Category.SETUP):
@@ -264,7 +287,12 @@ class AppCounter:
             elif self._without_work.is_failing_app(
                 servers, key, is_known=user in self._active_at, rate=count / seconds
             ):
-                tallies[self._name_idle_user(user, sessions)].errors[code] += count
+                tally = tallies[self._name_idle_user(user, sessions)]
+                held_count, held_s = self._without_work.take_errors(key)
+                tally.errors[code] += held_count + count
+                tally.failed_s = max(tally.failed_s, held_s)
+            else:
+                self._without_work.hold_errors(key, count, seconds)
         self._errors.clear()
 
     def _end_whole_user_outages(self, tallies: defaultdict[str, _Tally]) -> None:
@@ -293,7 +321,7 @@ class AppCounter:
             if each.digest and profile is None and (name or each.size >= MIN_HUNG_SESSIONS):
                 tally = tallies[name or user or OTHER_APPS]
                 tally.pending += each.size
-                tally.pending_s = max(tally.pending_s, each.age_s)
+                tally.pending_s = max(tally.pending_s, min(each.age_s, self._without_work.measure_silence(user)))
             elif name and profile is not None and each.age_s >= WAITING_RATIO * profile.usual_s:
                 tallies[name].waiting += each.size
                 tallies[name].waited_s = max(tallies[name].waited_s, each.age_s)
@@ -332,6 +360,7 @@ def _sum_tallies(tallies: Sequence[_Tally], errors: Counter[str]) -> AppCounts:
         waiting=sum(each.waiting for each in tallies),
         pending=sum(each.pending for each in tallies),
         waited_s=max(each.waited_s for each in tallies) or max(each.pending_s for each in tallies),
+        failed_s=round(max(each.failed_s for each in tallies), 3),
     )
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.model.sql.app_traffic import SLOW_POLL_S
-from console.monitor.impact.thresholds import ERROR_RATE_RATIO
+from console.monitor.impact.thresholds import ERROR_RATE_RATIO, OUTAGE_S
 
 from .app_names import MIN_APP_REQUESTS
 from .app_queries import SYSTEM_DATABASES, Category, ServerCounters
@@ -17,6 +19,12 @@ MIN_STANDING_RATE = 1 / 60  # errors per second; fewer cannot have been continuo
 _MONITOR_CATEGORIES = (Category.MONITORING, Category.POLL, Category.CHECK)
 
 
+class _HeldErrors(NamedTuple):
+    total: int
+    first_at: float
+    last_at: float
+
+
 class UsersWithoutWork:
     """Such a user is an app, with two exceptions that both rest on what it keeps doing.
 
@@ -25,11 +33,17 @@ class UsersWithoutWork:
     """
 
     def __init__(self) -> None:
+        self._t = 0.0
+        self._served_at: dict[str, float] = {}  # by user; too few statements for an app
+        self._held: dict[tuple[str, str], _HeldErrors] = {}  # by user and code; too few for an app
         self._last_seen: dict[str, int] = {}  # by user, on the servers' clocks
         self._monitored_at: dict[str, float] = {}  # by user
 
     def learn(self, t: float, servers: Sequence[ServerCounters]) -> None:
         """Note which users have monitored the cluster since the last poll."""
+        self._t = t
+        self._held = {key: held for key, held in self._held.items() if t - held.last_at <= OUTAGE_S}
+        self._served_at = {user: at for user, at in self._served_at.items() if t - at <= MAX_SCRAPE_GAP_S}
         last_seen = dict[str, int]()
         for server in servers:
             for ((user, database), category), totals in server.statements.items():
@@ -40,6 +54,24 @@ class UsersWithoutWork:
         self._monitored_at = {user: at for user, at in self._monitored_at.items() if t - at <= MAX_SCRAPE_GAP_S}
         self._monitored_at |= {user: t for user, seen in last_seen.items() if seen != self._last_seen.get(user)}
         self._last_seen = last_seen
+
+    def note_success(self, user: str) -> None:
+        self._served_at[user] = self._t
+
+    def measure_silence(self, user: str) -> float:
+        """Return the seconds since `note_success`. No outage of the user can have begun earlier."""
+        return self._t - self._served_at.get(user, -math.inf)
+
+    def hold_errors(self, key: tuple[str, str], count: int, seconds: float) -> None:
+        """Keep the errors of a round that lasted `seconds`, in case more follow and make the user an app."""
+        total, first_at, _ = self._held.get(key, (0, self._t - seconds, 0.0))
+        if total < MIN_APP_REQUESTS:
+            self._held[key] = _HeldErrors(total + count, first_at, self._t)
+
+    def take_errors(self, key: tuple[str, str]) -> tuple[int, float]:
+        """Return the number of held errors, and for how long the user has had nothing but errors."""
+        total, first_at, _ = self._held.pop(key, (0, self._t, 0.0))
+        return total, min(self._t - first_at, self.measure_silence(key[0]))
 
     def is_failing_app(
         self, servers: Sequence[ServerCounters], key: tuple[str, str], *, is_known: bool, rate: float = 0.0

@@ -369,6 +369,25 @@ def test_statement_of_root_in_another_database_is_not_credited_to_its_only_app()
     assert tidb.poll().apps == {}
 
 
+def test_outage_of_a_new_app_begins_with_its_first_error() -> None:
+    tidb = start(SHOP)
+    assert tidb.repeat(10, lambda _: tidb.fail(BILLING)) == ["billing"]
+    assert sum(each.errors for each in tidb.cluster.apps.loads["billing"].intervals) == 5
+
+
+def test_outage_of_a_new_app_begins_after_its_last_success() -> None:
+    tidb = start(SHOP)
+    assert tidb.repeat(10, lambda t: (tidb.fail(BILLING), t == 4 and tidb.run(BILLING))) == []
+
+
+@pytest.mark.parametrize(("errors", "served"), [(0, {"billing"}), (1, set())])
+def test_one_server_can_show_that_an_app_is_served(errors: int, served: set[str]) -> None:
+    tidb = start(SHOP, BILLING)
+    tidb.run(BILLING)
+    tidb.servers[0].errors["billing", "1142"] = Errors(errors)
+    assert tidb._counter.list_served(tidb.servers[:1]) == served
+
+
 def test_person_at_a_prompt_is_no_app() -> None:
     person = Client("admin", "shop")
     tidb = start(SHOP)

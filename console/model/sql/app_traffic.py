@@ -28,6 +28,7 @@ class AppCounts(Struct, frozen=True, omit_defaults=True):
     waiting: Count = 0  # sessions whose statement has taken far longer than it usually does
     pending: Count = 0  # sessions whose statement is slow and has never finished, so it may be an export
     waited_s: Amount = 0  # the age of the oldest waiting statement, or else of the oldest pending one
+    failed_s: Amount = 0  # since its first error, if it has only now had enough of them to be an app
 
 
 class AppRound(Struct, frozen=True, omit_defaults=True):
@@ -37,6 +38,7 @@ class AppRound(Struct, frozen=True, omit_defaults=True):
     apps: Annotated[dict[AppName, AppCounts], Meta(max_length=MAX_APPS)] = {}
     unmeasured: Annotated[tuple[AppName, ...], Meta(max_length=MAX_APPS)] = ()  # evictions hide their statements
     suspects: Annotated[tuple[AppName, ...], Meta(max_length=MAX_APPS)] = ()  # idle, but with an error just before
+    recovered: Annotated[tuple[AppName, ...], Meta(max_length=MAX_APPS)] = ()  # served, although a server is missing
     monitoring: Count = 0  # statements that are no app's work, other than polls
     has_check: bool = False  # a console's own workload or check is running
     polls: Amount = 1.0  # per server, by all consoles

@@ -65,6 +65,15 @@ def add_app_interval(state: OutageState, interval: TrafficSample) -> OutageState
     return _add_interval(state, interval, Source.SQL_APP)
 
 
+def end_app_outage(state: OutageState) -> OutageState:
+    """End an app's outage with its last measured attempt, because it has been served at some time since."""
+    outage = state.current
+    if outage is None or not outage.is_confirmed:
+        return replace(state, current=None)
+    earlier = (*state.earlier, replace(outage, is_ongoing=False))
+    return replace(state, current=None, earlier=earlier[-MIN_BASELINE_INTERVALS:])
+
+
 def apply_app_counts(load: Workload, apps: AppLoads) -> Workload:
     """Replace the guesses about TiDB's totals with the apps' latest round, and its count of monitoring queries."""
     if not load.by_sql:

@@ -8,7 +8,7 @@ from console.model.cluster import AppLoad, AppLoads, Cluster, SqlSessions, Traff
 from console.model.observation import Observation
 from console.model.sql.app_traffic import IDLE_APP_S, MAX_APPS, MAX_ROUND_AGE_S, AppCounts, AppRound
 from console.model.sql.error_codes import count_errors, read_error_codes
-from console.monitor.impact.floor import add_app_interval, apply_app_counts
+from console.monitor.impact.floor import add_app_interval, apply_app_counts, end_app_outage
 from console.monitor.impact.thresholds import HOLD_S, MAX_JITTER_S, MIN_BASELINE_SAMPLES, MIN_HUNG_S
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -26,7 +26,12 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
         cluster = replace(cluster, sql_traffic=discount_polls(cluster.sql_traffic, latest.polls, latest.poll_s))
     before = cluster.apps
     if not 0 < latest.seconds <= MAX_ROUND_AGE_S or obs.t <= before.counted_at:
-        return replace(cluster, apps=replace(before, latest=latest))
+        recovered = set(map(clean_line, latest.recovered))
+        loads = {
+            name: replace(load, outages=end_app_outage(load.outages)) if name in recovered else load
+            for name, load in before.loads.items()
+        }
+        return replace(cluster, apps=replace(before, loads=loads, latest=latest))
 
     counts = {clean_line(name): each for name, each in latest.apps.items()}
     if len({**before.loads, **counts}) == 1 and _are_totals_waiting(cluster):  # They can only be this app's sessions.
@@ -60,6 +65,7 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 def _build_interval(t: float, seconds: float, counts: AppCounts, counted_since: float) -> TrafficSample:
     """The app's other sessions may have been served before `counted_since`, so no wait begins earlier."""
     codes = read_error_codes(counts.errors) if counts.errors else ()
+    waited_s = max(counts.failed_s, counts.waited_s if counts.waiting else 0.0)
     return TrafficSample(
         t=t,
         seconds=seconds,
@@ -69,9 +75,7 @@ def _build_interval(t: float, seconds: float, counts: AppCounts, counted_since: 
         errors=count_errors(codes),
         p99_us=None,
         error_codes=codes,
-        sessions=SqlSessions(
-            waiting=counts.waiting, waited_s=min(counts.waited_s, t - counted_since) if counts.waiting else 0.0
-        ),
+        sessions=SqlSessions(waiting=counts.waiting, waited_s=min(waited_s, t - counted_since)),
     )
 
 
