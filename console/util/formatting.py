@@ -128,6 +128,19 @@ def format_duration(seconds: float) -> str:
     return f"{seconds / 86400:.0f}d"
 
 
+def format_outage(seconds: float) -> str:
+    """Format the length of an outage. It stays in seconds for longer than `format_duration`, and is never overstated.
+
+    >>> format_outage(220)
+    '220s'
+    >>> format_outage(1190)
+    '19min'
+    """
+    if seconds < 1000:
+        return f"{max(1, round(seconds))}s"
+    return f"{seconds // 60:.0f}min" if seconds < 2 * 3600 else f"{seconds // 3600:.0f}h"
+
+
 def format_utc(wall: float) -> str:
     """Format a Unix timestamp with its time zone.
 

@@ -54,7 +54,7 @@ from console.monitor.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
 from console.storage.audit_log.audit import AuditTrail
 from console.storage.database import open_database
-from console.util.formatting import format_duration
+from console.util.formatting import format_outage
 from console.util.own_process import describe_operator
 from console.util.structs import replace
 
@@ -344,7 +344,7 @@ def _print_component_tables(view: View, data: Mapping[str, Any]) -> None:
 
 
 def _build_app_row(name: str, app: dict[str, Any]) -> tuple[object, ...]:
-    state = app["state"] if app["down_s"] is None else f"down for {format_duration(app['down_s'])}"
+    state = app["state"] if app["down_s"] is None else f"down for {format_outage(app['down_s'])}"
     errors = describe_error_codes(tuple((app["errors_by_code"] or {}).items()))
     return name, state, _format_optional(app["qps"]), errors or "-"
 

@@ -46,11 +46,18 @@ class AppImpactLog:
         self._updated_at = t
         self._tracks = {name: self._tracks.get(name) or TrafficTrack(Source.SQL_APP) for name in apps.loads}
         losses = [period for period in shared if period.type in (*_LOSS_TYPES, ImpactType.BLOCKED)]
+        losses = [period for period in losses if not _begins_during_outage(period, apps)]
         self._latest = {
             name: _build_impact(track.update(load.intervals, faults, load.outages), load, t, faults, losses)
             for (name, track), load in zip(self._tracks.items(), apps.loads.values(), strict=True)
         }
         return self._latest
+
+
+def _begins_during_outage(loss: ImpactPeriod, apps: AppLoads) -> bool:
+    """Beside the attempts of an app that is already down, the totals also stall when the only other job ends."""
+    outages = (each for load in apps.loads.values() for each in (*load.outages.earlier, load.outages.ongoing) if each)
+    return any(outage.began + MAX_DETECTION_LAG_S < loss.began < outage.ended for outage in outages)
 
 
 def _build_impact(

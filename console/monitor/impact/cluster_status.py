@@ -44,7 +44,7 @@ from console.model.incidents.incident import Incident
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.state_value import StateValue
-from console.util.formatting import format_duration, pluralize
+from console.util.formatting import format_outage, pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -269,9 +269,9 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
             continue
         is_by_reads = period.source is Source.PROBES
         value = value_template.fill_impact(period.seconds, is_by_reads=is_by_reads)
-        effect = effect_template.format(duration=format_duration(period.seconds))
+        effect = effect_template.format(duration=format_outage(period.seconds))
         if period.tool_failure is not None:
-            return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
+            return State(level, value, f"load tool down for {format_outage(period.seconds)}", effect="tool down")
         if is_by_reads:
             return State(level, value, f"reads {effect}")
         hung = cluster.workload.intervals[-1].hung if cluster.workload.intervals else 0
@@ -285,7 +285,7 @@ def _evaluate_sql_clients(causes: Sequence[OpenCause], impact: ClientImpact, mea
     """Report what throughput cannot show: requests are rejected, or statements can wait while QPS rises."""
     if any(each.diagnosis.sql is not None and each.diagnosis.sql.is_rejection and not each.is_over for each in causes):
         stall = impact.find_ongoing(ImpactType.STALLED)
-        effect = "failing" if stall is None else f"failing for {format_duration(stall.seconds)}"
+        effect = "failing" if stall is None else f"failing for {format_outage(stall.seconds)}"
         level = Impact.SLOWED if measured is None else measured.impact
         return State(level, StateValue.FAILING.fill_impact(0.0), f"clients {effect}", effect=effect)
     failing = impact.find_ongoing(ImpactType.FAILING)
@@ -309,7 +309,7 @@ def _name_apps(cluster: Cluster, impact: ClientImpact, totals: State | None) -> 
         value = StateValue.STALLED.fill_impact(seconds) if totals is None else totals.value
         effect = f"{_format_briefly(down)} down"
         brief = f"{pluralize(len(down), 'app')} down" if len(down) > 1 or len(down[0]) > MAX_BRIEF_NAME else effect
-        return State(Impact.STALLED, value, f"{effect} for {format_duration(seconds)}", brief, effect)
+        return State(Impact.STALLED, value, f"{effect} for {format_outage(seconds)}", brief, effect)
     if (
         totals is not None
         and totals.value == StateValue.FAILING.fill_impact()
@@ -335,7 +335,7 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState, clien
     if stall is not None:
         stalled_s = stall.seconds
         value = StateValue.APP_STALLED.fill_impact(stalled_s)
-        duration = format_duration(stalled_s)
+        duration = format_outage(stalled_s)
         if lag := describe_lag(cluster, client_impact):
             return build_state(Impact.STALLED, value, lag, f"stuck for {duration}")
         return build_state(Impact.STALLED, value, f"app stalled for {duration}", f"stalled for {duration}")
@@ -356,7 +356,7 @@ def _evaluate_transactions(cluster: Cluster, impact: ClientImpact, client_state:
     details: tuple[str, ...] = ()
     if are_reads_served and client_state is None and not has_tidb(cluster):
         details = ("RawKV unaffected", "RawKV OK")
-    return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}", details=details)
+    return State(Impact.STALLED, value, f"transactions blocked {format_outage(stalled_s)}", details=details)
 
 
 def _evaluate_state(

@@ -7,7 +7,7 @@ import math
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import describe_error_codes
-from console.util.formatting import format_duration, pluralize
+from console.util.formatting import format_duration, format_outage, pluralize
 
 from .app_text import (
     MAX_NAMED_APPS,
@@ -128,7 +128,7 @@ def _is_raw_only(summary: ImpactSummary) -> bool:
 
 def format_length(period: ImpactPeriod, *, is_final: bool = True) -> str:
     """Format a period's duration, as a bound if samples are missing, or if it is ongoing and not final."""
-    duration = format_duration(period.seconds)
+    duration = format_outage(period.seconds)
     if period.is_start_unknown or period.is_end_unknown or (period.is_ongoing and not is_final):
         return f"{duration} or more"
     is_upper_bound = period.unmeasured and not period.is_ongoing

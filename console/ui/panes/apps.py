@@ -11,7 +11,7 @@ from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import AppLoad
 from console.model.view import View
 from console.monitor.impact.app_state import measure_downtime
-from console.ui.formatting import format_age, round_to_two_digits, shorten_number
+from console.ui.formatting import round_to_two_digits, shorten_number
 from console.ui.layout import AppsForm
 from console.ui.styled_text import (
     EMPTY_LINE,
@@ -28,6 +28,7 @@ from console.ui.styled_text import (
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.view_feed import IDLE_FRAME_PERIOD_S
 from console.ui.widgets.listing import MIN_PINNED_HEIGHT, Row, is_match
+from console.util.formatting import format_outage
 from console.util.structs import replace
 
 from .app_readings import (
@@ -52,7 +53,7 @@ MAX_SPARKLINE_WIDTH = 60
 MAX_SUMMARY_NAME_WIDTH = 24
 _NAME = Column("name", "NAME", width=4)
 _FIGURES = (
-    Column("state", "STATE", width=8),
+    Column("state", "STATE", width=9),
     Column("qps", "QPS", width=4, keep=90, right=True),
     Column("errors", "ERR/S", width=5, keep=80, right=True),
 )
@@ -139,7 +140,7 @@ def _describe_state(view: View, reading: AppReading) -> Span:
     text = reading.condition.value
     if reading.condition is Condition.DOWN:
         down_s = measure_downtime(view.cluster, view.impact, reading.name)
-        text += f" {format_age(round(down_s))}"  # The other panes also round.
+        text += f" {format_outage(down_s)}"
     return (text, _TONE_BY_CONDITION[reading.condition])
 
 

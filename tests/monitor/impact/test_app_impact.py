@@ -8,9 +8,11 @@ import pytest
 from console.model.application import Period
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.observation import Observation
 from console.model.sql.app_traffic import APPS_KIND, AppCounts, AppRound
 from console.model.sql.sql_evidence import SQL_MONITOR
+from console.monitor.impact.app_impact import AppImpactLog
 from console.monitor.impact.app_text import list_affected, list_down, list_unaffected
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.state import fold
@@ -80,3 +82,15 @@ def test_errors_at_both_edges_of_an_outage_count() -> None:
     edge = AppCounts(successes=1, errors={"1142": 1})
     summary = summarize_small_app({62: edge, 80: edge} | {t: AppCounts(errors={"1142": 1}) for t in range(64, 79, 2)})
     assert summary.apps["mailer"].errors == 10
+
+
+@pytest.mark.parametrize(("shop_fails_at", "is_stalled"), [(20, False), (60, True)])
+def test_job_that_ends_while_another_app_is_down_is_not_stalled(shop_fails_at: int, is_stalled: bool) -> None:
+    cluster = Cluster()
+    for t in range(2, 81, 2):
+        shop = AppCounts(errors={"1045": 9}) if t > shop_fails_at else SERVED
+        latest = AppRound(2.0, {"shop": shop} | ({"batch": SERVED} if t <= 60 else {}))
+        cluster = fold(cluster, Observation(t, SQL_MONITOR, APPS_KIND, msgspec.to_builtins(latest)))
+    totals = [ImpactPeriod(ImpactType.STALLED, Source.TIDB, 60, 80)]
+    batch = AppImpactLog().update(cluster.apps, 80, [Period(shop_fails_at, 80)], totals)["batch"]
+    assert any(each.type is ImpactType.STALLED for each in batch.periods) == is_stalled
