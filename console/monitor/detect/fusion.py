@@ -84,7 +84,12 @@ class Fusion:
         self._has_pending_changes = self._has_pending_changes or bool(changed_findings)
         if not self._is_assignment_due(t):
             return False
+        has_changed = self._update_assignment(t, role)
+        if self._has_pending_changes and self._is_assignment_due(t):  # Otherwise, a split symptom would briefly vanish.
+            has_changed |= self._update_assignment(t, role)
+        return has_changed
 
+    def _update_assignment(self, t: float, role: RoleOf) -> bool:
         has_changed = False
         inputs = [cause.root for cause in self._causes], tuple(self._recent)
         is_outdated = self._has_pending_changes or inputs != self._assigned_inputs
@@ -245,7 +250,7 @@ class Fusion:
     def _split_episodes(self, cause: Cause, end: float, t: float) -> None:
         """Split the episodes that continue past `end`.
 
-        Each remainder replaces its episode in `_active` and is queued in `_recent`, so the next update assigns it.
+        Each remainder replaces its episode in `_active` and is queued in `_recent`, to be assigned.
         """
         for episode in cause.episodes:
             finding = episode.finding
