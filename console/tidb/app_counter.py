@@ -114,7 +114,7 @@ class AppCounter:
             self._previous = {}
             return AppRound(problem=TOO_MANY_ROWS if any(each.is_truncated for each in servers) else SUMMARY_DISABLED)
 
-        self._names.learn(servers)
+        self._names.learn(servers, self._active_at)
         self._without_work.learn(t, servers)
         self._learn_writers(servers)
         pairs = [(previous[each.server], each) for each in servers if each.server in previous]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from console.util.secrets import register_names
 
@@ -25,17 +25,25 @@ class AppNames:
         self._owners: dict[str, str] = {}  # the first user of each database
         self._merged: set[str] = set()  # databases
 
-    def learn(self, servers: Iterable[ServerCounters]) -> None:
-        """Name the clients that are new. Where two could take a database's name, the busier one does."""
+    def learn(self, servers: Iterable[ServerCounters], known: Collection[str]) -> None:
+        """Name the clients that are new. Where two could take a database's name, the busier one does.
+
+        Args:
+            known: The apps so far. One that has had only errors is named at its first statement, which ends its outage.
+        """
         if len(self._names) + len(self._owners) > 2 * MAX_ROWS:
-            for known in (self._names, self._owners, self._merged):
-                known.clear()
+            for each in (self._names, self._owners, self._merged):
+                each.clear()
         executions = dict[Client, int]()
         for server in servers:
             for (client, category), totals in server.statements.items():
                 if category is Category.WORK and client.user and client.database not in self._names[client.user]:
                     executions[client] = executions.get(client, 0) + totals.executions
-        executions = {client: count for client, count in executions.items() if count >= MIN_APP_REQUESTS}
+        executions = {
+            client: count
+            for client, count in executions.items()
+            if count >= MIN_APP_REQUESTS or (client.user in known and not self._names[client.user])
+        }
         for user, database in executions:
             register_names(user, database)
             self._names[user][database] = user

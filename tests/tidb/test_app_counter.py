@@ -373,6 +373,7 @@ def test_outage_of_a_new_app_begins_with_its_first_error() -> None:
     tidb = start(SHOP)
     assert tidb.repeat(10, lambda _: tidb.fail(BILLING)) == ["billing"]
     assert sum(each.errors for each in tidb.cluster.apps.loads["billing"].intervals) == 5
+    assert tidb.repeat(2, lambda _: tidb.run(BILLING)) == []
 
 
 def test_outage_of_a_new_app_begins_after_its_last_success() -> None:
