@@ -90,7 +90,7 @@ class DiagnoseSettings(msgspec.Struct, forbid_unknown_fields=True):
     auto: str = "rules"  # automatic diagnosis of new incidents: `rules`, `model` or `off`
     # Maximum number of tool calls (0 to 8) that the model may use to read PD, a log or a region. Each costs one
     # additional request.
-    looks: int = 0
+    looks: int | None = None  # tool calls; by default, a diagnosis gets a few and the advisor none
     # Headers sent with every request, for example for a gateway. Use `env:NAME` for a secret value.
     headers: dict[str, str] = {}
     api: Literal["auto", "anthropic", "openai"] = "auto"  # the API protocol of `base_url`
@@ -456,7 +456,7 @@ def _evaluate_requirements(settings: Settings) -> Iterator[tuple[bool, str]]:
 
     diagnose = settings.diagnose
     yield diagnose.auto in ("rules", "model", "off"), "diagnose.auto must be rules, model or off"
-    yield 0 <= diagnose.looks <= 8, "diagnose.looks must be 0 to 8"
+    yield 0 <= (diagnose.looks or 0) <= 8, "diagnose.looks must be 0 to 8"
     for seconds in (diagnose.timeout, diagnose.silence):
         yield seconds is None or 1 <= seconds <= 3600, "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds"
     rate = settings.load.rate

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.cluster import format_source
-from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, format_confidence
+from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, format_confidence
 from console.model.incidents.incident import DetectionSource
 from console.model.vocabulary import FaultType
 
@@ -154,7 +154,8 @@ class DetectionChapters:
 
     async def _wait_for_diagnosis(self) -> DiagnosisRun | None:
         """Start a diagnosis if there is none, and wait for it. Repeat it once if it is outdated."""
-        if self._session.diagnoser.run is None:
+        run = self._session.diagnoser.run
+        if run is None or (run.author == RULES_AUTHOR and self._session.policy.asks_model_automatically):
             self._stage.print_line(self._session.diagnose(is_automatic=True))
         await self._stage.wait_until(
             lambda: self._session.diagnoser.run is not None and not self._session.diagnoser.streaming,

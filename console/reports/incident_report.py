@@ -47,8 +47,17 @@ def evaluate_record(
     Observations from the fault injector, and from the source types (`DetectionSource` values) in `without`, are
     excluded. `passed` is called with the time of each processed observation.
     """
-    hidden = set(without)
     pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
+    for t in replay_observations(record, pipeline, without=without, until=until):
+        passed(t)
+    return pipeline
+
+
+def replay_observations(
+    record: FlightRecord, pipeline: DiagnosisPipeline, *, without: Iterable[str] = (), until: float | None = None
+) -> Iterator[float]:
+    """Feed the observations that `evaluate_record` describes to a pipeline, and yield the time of each."""
+    hidden = set(without)
     for obs in record.observations:
         if until is not None and obs.t > until:
             break
@@ -57,10 +66,9 @@ def evaluate_record(
         if not record.has_ticks:
             pipeline.advance(obs.t)
         pipeline.feed(obs)
-        passed(obs.t)
+        yield obs.t
     if not record.has_ticks:
         pipeline.advance(record.duration if until is None else min(until, record.duration))
-    return pipeline
 
 
 class IncidentReport(Struct, frozen=True):

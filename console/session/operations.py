@@ -33,7 +33,7 @@ from console.model.fault import (
     select_fault,
 )
 from console.model.health.component_health import is_load_running
-from console.model.incidents.diagnosis import RULES_AUTHOR
+from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisScore
 from console.model.injections import abort_conditions
 from console.model.injections.refusal_code import RefusalCode
 from console.model.labs.lab_check import LabCheck
@@ -435,13 +435,18 @@ class Operations:
         # The record may still hold the masked injections of a hidden fault.
         known = {injection.id: injection for injection in self.actor.injections}
         injections = [known.get(injection.id, injection) for injection in record.injections]
+
+        def score(diagnosis: Diagnosis | None) -> DiagnosisScore | None:
+            return None if diagnosis is None else score_diagnosis(diagnosis, injections, record.began)
+
         for recorded in record.incidents:
             run = self._diagnoser.find_run(recorded.incident.id)
             if run is None:
                 continue
-            diagnosis = record.diagnosis if run.author == RULES_AUTHOR else run.diagnosis
-            if diagnosis is not None:
-                self._diagnoser.set_score(run.incident, score_diagnosis(diagnosis, injections, record.began))
+            if run.author == RULES_AUTHOR:
+                self._diagnoser.set_scores(run.incident, score(record.diagnosis), None)
+            else:
+                self._diagnoser.set_scores(run.incident, score(run.diagnosis), score(record.diagnosis))
 
     # -- arming and workload ----------------------------------------------------------------------------------------
 

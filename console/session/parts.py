@@ -24,8 +24,9 @@ from .clients.load_tool_controller import LoadToolController
 from .clients.own_reads import ReadingSupervisor
 from .clients.stuck_client import ClientRestarter
 from .diagnosis.deciding_tests import DecidingTests
-from .diagnosis.diagnoser import Diagnoser, ModelTools
+from .diagnosis.diagnoser import Diagnoser
 from .diagnosis.diagnosis_policy import DiagnosisPolicy
+from .diagnosis.model_tools import ModelTools
 from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
 from .history.flight_recorder import Recording

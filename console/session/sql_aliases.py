@@ -75,7 +75,12 @@ class SqlAliases:
                 for each in found.transactions
             ),
             statements=tuple(
-                replace(each, user=self._mask_name(each.user), text=self._mask_statement(each.text))
+                replace(
+                    each,
+                    user=self._mask_name(each.user),
+                    text=self._mask_statement(each.text),
+                    plans=tuple(replace(plan, indexes=plan.indexes and HIDDEN_NAME) for plan in each.plans),
+                )
                 for each in found.statements
             ),
             ddl_jobs=tuple(replace(each, target=self._mask_table(each.target)) for each in found.ddl_jobs),

@@ -305,11 +305,11 @@ class SqlMonitor:
         cluster = self._resources.pipeline.cluster
         return choose_topics(cluster.sql.measure_rates(self._clock.now()), cluster.apps.latest)
 
-    async def inspect(self) -> SqlInspection:
-        """Run the queries that the metrics call for, and record the result."""
-        topics = self._choose_topics()
+    async def inspect(self, *requested: InspectionTopic) -> SqlInspection:
+        """Run the requested queries and those that the metrics call for, and record the result."""
+        topics = self._choose_topics().union(requested)
         if not topics:
-            inspection = SqlInspection()
+            inspection = SqlInspection(topics=())
         elif not await self._may_log_in():
             inspection = SqlInspection(problem=NO_PASSWORD)
         elif address := await self._choose_inspection_address():

@@ -7,6 +7,7 @@ from console.model.incidents.diagnosis import DiagnosisRun
 from console.model.observation import Observation
 from console.model.session.session_events import DiagnosisDone, Noted
 from console.model.view import Mode
+from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.observe.plan import Sources
 from console.monitor.observe.supervised_source import Tasks
@@ -20,9 +21,9 @@ from .clients.load_tool_controller import LoadToolController
 from .clients.own_reads import ReadingSupervisor
 from .clients.stuck_client import ClientRestarter
 from .diagnosis.deciding_tests import DecidingTests
-from .diagnosis.diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
+from .diagnosis.diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser
 from .diagnosis.diagnosis_policy import DiagnosisPolicy
-from .diagnosis.sql_tool import SqlTool
+from .diagnosis.model_tools import ModelTools
 from .fault_records.impact import align_ended_incidents
 from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
@@ -124,11 +125,20 @@ def build_session(resources: SessionResources) -> Session:
 
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)
     unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.emit, has_secret)
-    sql_tool = SqlTool(sql_monitor.inspect, lambda: pipeline.cluster, has_secret)
-    tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component, sql_tool.run)
+    cluster_history = ClusterHistory()
+    tools = ModelTools(
+        sources.pd,
+        sources.directory,
+        inspector.inspect_component,
+        sql_monitor.inspect,
+        get_cluster=lambda: pipeline.cluster,
+        get_incident=lambda: policy.find_streaming_incident(),
+        has_secret=has_secret,
+        history=cluster_history,
+    )
     recording = resources.recording
     prompts_subfolder = recording.path.stem if recording is not None else UNRECORDED_FOLDER
-    policy = DiagnosisPolicy(
+    policy: DiagnosisPolicy = DiagnosisPolicy(
         resources.settings,
         pipeline,
         diagnoser,
@@ -137,6 +147,7 @@ def build_session(resources: SessionResources) -> Session:
         run_tool=tools.run_tool,
         fetch_earlier_tickets=ticket_writer.describe_earlier_tickets,
         fetch_changes=repositories.list_changes_before,
+        history=cluster_history,
         follows_incidents=resources.follows_incidents,
     )
     deciding_tests = DecidingTests(

@@ -19,6 +19,7 @@ from console.model.sql.sql_evidence import (
     RunningStatements,
     SqlInspection,
     StatementHistory,
+    StatementPlan,
 )
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -29,6 +30,7 @@ from .sql_pool import SqlSession
 QUERY_TIMEOUT_S = 3.0
 MAX_ROWS = 10  # Background jobs must not crowd out the app's statements.
 MAX_TEXT_LENGTH = 160
+MAX_PLANNED_STATEMENTS = 4  # the most frequent ones, whose plans are read
 RATE_INTERVAL_S = 1.0
 MIN_SUMMARY_WINDOW_S = 120  # TiDB starts a new window every 30 minutes, which may show only the incident.
 SELECT = f"SELECT /*+ MAX_EXECUTION_TIME({int(1000 * QUERY_TIMEOUT_S)}) */ /* chaos-console */"
@@ -56,6 +58,11 @@ _LONG_HISTORY = _HISTORY.replace(
     "cluster_statements_summary\nWHERE",
     "cluster_statements_summary_history\nWHERE summary_end_time >= NOW() - INTERVAL 1 HOUR AND",
 )
+_PLANS = f"""{SELECT} digest, TIMESTAMPDIFF(SECOND, '2000-01-01', MIN(first_seen)) AS first_run,
+TIMESTAMPDIFF(SECOND, '2000-01-01', MAX(last_seen)), SUM(exec_count), SUM(sum_latency) / 1e9, MAX(avg_total_keys),
+MAX(max_mem), MIN(index_names) FROM information_schema.cluster_statements_summary_history
+WHERE summary_end_time >= NOW() - INTERVAL 1 HOUR AND digest IN ({", ".join(["%s"] * MAX_PLANNED_STATEMENTS)})
+GROUP BY digest, plan_digest ORDER BY first_run DESC LIMIT {MAX_ROWS}"""
 _DDL_JOBS = f"""{SELECT} job_type, CONCAT_WS('.', NULLIF(db_name, ''), NULLIF(table_name, '')), state,
 TIMESTAMPDIFF(SECOND, create_time, NOW()) FROM information_schema.ddl_jobs LIMIT {MAX_ROWS}"""
 _DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -65,17 +72,19 @@ STILL_RUNNING = "an earlier inspection query is still running in TiDB"
 
 async def inspect_sessions(session: SqlSession, topics: Collection[InspectionTopic]) -> SqlInspection:
     """Query the topics in turn. After a failure, close the session and return what was read."""
-    found = SqlInspection()
+    found = SqlInspection(topics=tuple(sorted(topics)))
     try:
         if any(count for (count,) in await _query(session, _EARLIER_QUERIES)):
             return SqlInspection(problem=STILL_RUNNING)
         # This comes first, because the other queries need the stores.
-        if InspectionTopic.STATEMENTS in topics:
-            found = replace(found, statements=await _list_statements(session))
+        running = await _list_statements(session) if InspectionTopic.STATEMENTS in topics else []
+        found = replace(found, statements=tuple(each for _, each in running))
         if InspectionTopic.LOCKS in topics:
             found = replace(found, transactions=tuple(map(_read_transaction, await _query(session, _TRANSACTIONS))))
         if InspectionTopic.DDL in topics:
             found = replace(found, ddl_jobs=tuple(map(_read_ddl_job, await _query(session, _DDL_JOBS))))
+        plans = await _read_plans(session, list(dict.fromkeys(digest for digest, each in running if each.history)))
+        found = replace(found, statements=tuple(replace(each, plans=plans.get(digest, ())) for digest, each in running))
     except Exception as error:  # noqa: BLE001 - the driver can raise any exception on malformed input
         session.close()
         code = classify_error(error)  # The message could quote a value.
@@ -84,8 +93,8 @@ async def inspect_sessions(session: SqlSession, topics: Collection[InspectionTop
     return found
 
 
-async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]:
-    """Sample the running statements, and read their summaries twice to measure how often they now finish."""
+async def _list_statements(session: SqlSession) -> list[tuple[str, RunningStatements]]:
+    """Return the running statements with their digests. Two reads of the summary show how often they now finish."""
     running = await _query(session, _STATEMENTS)
     digests = [digest for digest, *_ in running if _DIGEST.fullmatch(str(digest))]
     clock = asyncio.get_running_loop().time
@@ -105,8 +114,8 @@ async def _list_statements(session: SqlSession) -> tuple[RunningStatements, ...]
         text, history = after.get(digest, ("", None))  # A statement has no summary until it has finished once.
         if history is not None and (finished := history.executions - before[digest][1].executions) >= 0:
             history = replace(history, current_per_s=round(finished / (clock() - began), 2))
-        statements.append(RunningStatements(text, _text(user), _count(count), _count(age_s), history))
-    return tuple(statements)
+        statements.append((digest, RunningStatements(text, _text(user), _count(count), _count(age_s), history)))
+    return statements
 
 
 async def _read_histories(
@@ -118,6 +127,19 @@ async def _read_histories(
         history = StatementHistory(_count(window_s), _count(seen_s), _count(plan_s), _count(executions), float(seconds))
         histories[digest] = (_text(text), history)
     return histories
+
+
+async def _read_plans(session: SqlSession, digests: list[str]) -> dict[str, tuple[StatementPlan, ...]]:
+    values = (digests * MAX_PLANNED_STATEMENTS)[:MAX_PLANNED_STATEMENTS]
+    rows = await _query(session, _PLANS, *values) if digests else ()
+    now = max((_count(row[2]) for row in rows), default=0)
+    plans = dict[str, tuple[StatementPlan, ...]]()
+    for digest, first_run, last_run, executions, seconds, keys, memory, indexes in rows:
+        ages_s = (_count(now - first_run), _count(now - last_run))
+        mean_s = round(float(seconds) / max(1, _count(executions)), 4)
+        plan = StatementPlan(*ages_s, _count(executions), mean_s, _count(keys), _count(memory), _text(indexes))
+        plans[digest] = (*plans.get(digest, ()), plan)
+    return plans
 
 
 async def _query(session: SqlSession, statement: str, *values: str) -> Sequence[Sequence[Any]]:

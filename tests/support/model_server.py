@@ -78,6 +78,10 @@ class ModelBehaviour:
     retry_after: str = "1"
     read_s: float = 0.0  # delay before the first event
     is_local: bool = False  # ignore the output schema in `/v1/messages`, as llama.cpp and Ollama do
+    rejected_fields: tuple[str, ...] = ()  # A request with one of these gets a 400.
+    # Returns the fields that replace those of a generated JSON answer, given the request body.
+    write_fields: Callable[[dict[str, Any]], dict[str, Any]] | None = None
+    text_format: str = "{}"  # surrounds the response text
     # Generates the response text from the request body when the request does not ask for JSON.
     write_text: Callable[[dict[str, Any]], str] | None = None
 
@@ -111,6 +115,8 @@ class ScriptedEndpoint(ModelEndpoint):
         self._build_plain_text = self.behaviour.write_text
         record = RecordedRequest(self._choose_scenario(headers), headers, body)
         self.requests.append(record)
+        if not body.keys().isdisjoint(self.behaviour.rejected_fields):
+            return self._build_error(400, "invalid_request_error", "Extra inputs are not permitted")
         if record.scenario in _ERROR_BY_SCENARIO:
             record.done = True
             response = self._build_error(int(record.scenario), *_ERROR_BY_SCENARIO[record.scenario])
@@ -252,7 +258,10 @@ class ScriptedEndpoint(ModelEndpoint):
     def _build_response_text(self, body: dict[str, Any]) -> str:
         if self.behaviour.is_local:
             body = {name: value for name, value in body.items() if name not in ("output_config", "output_format")}
-        return super()._build_response_text(body)
+        text = super()._build_response_text(body)
+        if self.behaviour.write_fields is not None:
+            text = json.dumps(json.loads(text) | self.behaviour.write_fields(body))
+        return self.behaviour.text_format.format(text)
 
 
 @asynccontextmanager

@@ -123,6 +123,8 @@ async def test_slow_store_keeps_the_statements(monkeypatch: pytest.MonkeyPatch) 
 async def test_earlier_summaries_are_read_only_early_in_a_window(monkeypatch, window_s: int, expected_s: int) -> None:
     async def execute(query: str, *values: str) -> list[tuple]:
         assert "summary_history" not in query or "summary_end_time >=" in query
+        if "index_names" in query:
+            return [(DIGEST, 990, 1000, 4, 2.0, 8000, 0, "t:new"), (DIGEST, 100, 990, 500, 1.0, 3, 0, None)]
         if "statements_summary" in query:
             return [(DIGEST, "select ?", 1900 if "summary_history" in query else window_s, 5, 5, 40, 80.0)]
         return [(DIGEST, "app", 4, 9)] if "digest, user" in query else []
@@ -130,6 +132,10 @@ async def test_earlier_summaries_are_read_only_early_in_a_window(monkeypatch, wi
     monkeypatch.setattr(sql_inspection, "RATE_INTERVAL_S", 0.001)
     (statement,) = (await inspect_sessions(Mock(execute=execute), ALL_TOPICS)).statements
     assert statement.history.window_s == expected_s
+    assert [(each.first_s, each.last_s, each.mean_s, each.indexes) for each in statement.plans] == [
+        (10, 0, 0.5, "t:new"),
+        (900, 10, 0.002, ""),
+    ]
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import time
 from pathlib import Path
@@ -17,12 +18,16 @@ from console.model.exit_codes import ExitCode
 from console.model.fault_types import FAULTS
 from console.model.observation import LAB
 from console.monitor.diagnose.llm.model_client import ModelClient, RequestRefusedError
-from console.monitor.observe.record import RecordError, read_record
+from console.monitor.observe.record import FlightRecord, RecordError, read_record
 from console.monitor.observe.record_truth import list_injections
 from console.session.diagnosis.model_gate import ModelGate
+from console.session.model_evaluation.asks import ask_about_record
+from console.session.model_evaluation.file_model import FileModel
+from console.session.model_evaluation.score import ModelScore, format_score, score_fault, summarize_results
 from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import Scenario, load_scenarios
+from console.util.formatting import pluralize
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
@@ -75,6 +80,11 @@ _STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds d
     show_default=True,
     help="Use rule-based or model diagnosis.",
 )
+@click.option(
+    "--answers",
+    type=UserPath(path_type=Path, file_okay=False),
+    help="With --records: score the model answers in this directory, and write the unanswered requests there.",
+)
 @click.option("--processes", type=WholeNumber(1, 64), default=2, show_default=True, help="Number of worker processes.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of Markdown.")
 @click.option("--out", type=UserPath(path_type=Path), help="Output directory for eval.json and eval.md.")
@@ -89,6 +99,7 @@ def evaluate(
     style: str | None,
     records: tuple[Path, ...],
     diagnostician: str,
+    answers: Path | None,
     processes: int,
     as_json: bool,
     out: Path | None,
@@ -99,9 +110,11 @@ def evaluate(
     from console.sim.evaluate.flight import DETECTION_MODES
     from console.sim.evaluate.sql_outages import SQL_OUTAGES
 
-    if records:
-        return _score_records(records, blind, as_json)
+    if answers is not None and (not records or diagnostician != "rules"):
+        raise CommandError("--answers needs --records, and replaces --diagnostician", ExitCode.USAGE)
     model = _require_model() if diagnostician == "anthropic" else None
+    if records:
+        return _evaluate_records(records, model, answers, blind, as_json)
     default_seed_count = QUICK_SEEDS if quick else FULL_SEEDS
     seed_count = seeds or default_seed_count
     chosen_seeds = list(range(seed, seed + seed_count))
@@ -232,18 +245,64 @@ def _list_record_files(place: Path) -> list[Path]:
     return files
 
 
-def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.session.replay.json_report import build_report
-
+def _load_record(path: Path) -> tuple[FlightRecord, record_score.RecordExpectation]:
     try:
         record = read_record(path)
         expected = record_score.read_expectations(path.parent)
     except (RecordError, record_score.ExpectationError) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     injections = list_injections(record.iterate_source(LAB))
-    expectation = record_score.build_expectation(expected.get(path.name), injections, record.duration)
+    return record, record_score.build_expectation(expected.get(path.name), injections, record.duration)
+
+
+def _score_record(path: Path, blind: bool) -> RecordScore:
+    from console.session.replay.json_report import build_report
+
+    record, expectation = _load_record(path)
     incidents = build_report(record, blind=blind)["incidents"]
     return record_score.score_record(path.name, record.duration, expectation, incidents)
+
+
+def _score_model(places: tuple[Path, ...], client: ModelClient, name: str, blind: bool) -> ModelScore:
+    async def ask_about_all() -> ModelScore:
+        results = []
+        all_asks = []
+        try:
+            for path in paths:
+                record, expectation = await asyncio.to_thread(_load_record, path)
+                asks = await ask_about_record(record, client, blind=blind)
+                results += [score_fault(path.name, expected, asks) for expected in expectation.must]
+                all_asks += asks
+        finally:
+            await client.close()
+        return summarize_results(name, results, all_asks)
+
+    paths = [path for place in places for path in _list_record_files(place)]
+    try:
+        return run_async(ask_about_all())
+    except RequestRefusedError as error:
+        raise CommandError(str(error), ExitCode.REFUSED) from error
+
+
+def _evaluate_records(
+    places: tuple[Path, ...], model: ModelClient | None, answers: Path | None, blind: bool, as_json: bool
+) -> int:
+    if model is not None:
+        score = _score_model(places, model, model.settings.model, blind)
+    elif answers is not None:
+        files = FileModel(answers)
+        score = _score_model(places, files, "answer files, with estimated tokens", blind)
+        if files.unanswered:
+            message = f"{pluralize(len(files.unanswered), 'request')} in {answers} unanswered"
+            raise CommandError(f"{message}; add NAME.answer.json for each, and rerun", ExitCode.NOT_RUN)
+    else:
+        return _score_records(places, blind, as_json)
+    if as_json:
+        emit_json(to_builtins(score))
+    else:
+        click.echo(format_score(score))
+    has_passed = score.faults and score.last_correct >= record_score.PASS_SCORE * score.faults
+    return ExitCode.OK if has_passed else ExitCode.CHECK_FAILED
 
 
 def _write_report(folder: Path, result: EvalResult, page: str) -> None:

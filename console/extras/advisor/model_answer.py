@@ -177,7 +177,7 @@ class ModelAuthor:
         """Stream the model's answer. If the model fails before producing text, yield the rule-based answer."""
         facts = number_facts(facts_by_section)
         model = self.settings.model
-        max_tool_calls = self.settings.looks if self._run_tool is not None else 0
+        max_tool_calls = self.settings.looks if self._run_tool is not None and self.settings.has_advisor_tools else 0
         request_body, fence = build_request_body(
             model, mode, request, facts, earlier_turns=earlier_turns, looks=max_tool_calls
         )

@@ -9,8 +9,10 @@ from msgspec import Struct
 
 from console.model.incidents.correct_diagnosis import format_answer_word
 from console.model.sql.sql_causes import SqlExplanation
+from console.model.vocabulary import FaultType
 
 RULES_AUTHOR = "rules"
+MIN_STATED_CONFIDENCE = 0.6  # Below this, a cause is only the most likely one.
 _DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
 
 
@@ -130,6 +132,15 @@ class Diagnosis(Struct, frozen=True):
         """The hypotheses that name a fault signature. A SQL cause has none, so it counts as unknown."""
         return self.hypotheses if self.sql is None else (Hypothesis("unknown", "cluster", 0.0),)
 
+    @property
+    def cause(self) -> tuple[str, str] | None:
+        """The fault and the component, or None if the fault is unknown."""
+        return None if self.fault == FaultType.UNKNOWN else (self.fault, self.component)
+
+    @property
+    def confident_cause(self) -> tuple[str, str] | None:
+        return self.cause if self.confidence >= MIN_STATED_CONFIDENCE else None
+
     def describe_layer(self) -> dict[str, object]:
         """Return the additional JSON keys of a SQL diagnosis."""
         return {} if self.sql is None else {"layer": self.sql.layer, "ruled_out": list(self.sql.ruled_out)}
@@ -176,14 +187,21 @@ class DiagnosisScore(Struct, frozen=True):
         onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f}s off"
         return f"type {kind}{format_answer_word(self.kind)} component {component}{onset}"
 
+    @property
+    def fault(self) -> str:
+        return f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
+
+    @property
+    def grade(self) -> str:
+        return "correct" if self.is_kind_correct and self.is_component_correct else "incorrect"
+
     def describe_outcome(self) -> str:
         """Describe the injected fault and whether it was correctly diagnosed."""
-        fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
         if not self.is_kind_correct:
-            return f"{fault}; not diagnosed correctly"
+            return f"{self.fault}; not diagnosed correctly"
         if not self.is_component_correct:
-            return f"{fault}; diagnosed on the wrong component"
-        return f"{fault}, as diagnosed"
+            return f"{self.fault}; diagnosed on the wrong component"
+        return f"{self.fault}, as diagnosed"
 
 
 class DiagnosisRun(Struct, frozen=True):
@@ -203,3 +221,6 @@ class DiagnosisRun(Struct, frozen=True):
     tokens_out: int | None = None
     cost_usd: float | None = None
     score: DiagnosisScore | None = None  # set after the fault is reverted
+    rules_score: DiagnosisScore | None = None  # the same for the rules, beside a model's answer
+    rules_cause: tuple[str, str] | None = None  # what the rules were confident of when a model was asked
+    steps: tuple[str, ...] = ()  # of a model's investigation

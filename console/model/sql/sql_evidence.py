@@ -213,12 +213,25 @@ class StatementHistory(Struct, frozen=True):
     current_per_s: Amount | None = None  # between two reads of the summary
 
 
+class StatementPlan(Struct, frozen=True):
+    """One execution plan of a statement, in the last hour."""
+
+    first_s: Count  # how long ago it first ran, relative to the latest execution of any that was read
+    last_s: Count
+    executions: Count
+    mean_s: Amount
+    mean_keys: Count  # that an execution scans in the stores
+    max_bytes: Count  # of memory in TiDB
+    indexes: Text  # empty for a table scan, or a lookup by primary key
+
+
 class RunningStatements(Struct, frozen=True):
     text: Text  # normalized by TiDB, so it has no literals; empty if the statement has never finished
     user: Text
     count: Count
     age_s: Count  # of the oldest
     history: StatementHistory | None = None
+    plans: Annotated[tuple[StatementPlan, ...], Meta(max_length=MAX_ITEMS)] = ()  # newest first
 
 
 class DdlJob(Struct, frozen=True):
@@ -237,7 +250,12 @@ class SqlInspection(Struct, frozen=True, omit_defaults=True):
     statements: Annotated[tuple[RunningStatements, ...], Meta(max_length=MAX_ITEMS)] = ()
     ddl_jobs: Annotated[tuple[DdlJob, ...], Meta(max_length=MAX_ITEMS)] = ()
     problem: Text = ""  # why it is incomplete, and what to do about it
+    topics: tuple[InspectionTopic, ...] | None = None  # those that were queried; None in older recordings
     t: float = 0.0
+
+    def covers(self, topic: InspectionTopic) -> bool:
+        """Return whether the topic was queried, or may have been."""
+        return self.topics is None or topic in self.topics
 
 
 class SqlEvidence(Struct, frozen=True):

@@ -1,107 +1,37 @@
-"""Runs one diagnosis at a time, stores the answers, and executes the model's read-only tool calls."""
+"""Runs one diagnosis at a time, and stores the answers."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from console.model.incidents.diagnosis import RULES_AUTHOR, DiagnosisRun, DiagnosisScore, DiagnosisStatus
-from console.model.view import ComponentDetails
 from console.monitor.diagnose.llm.bundle import Bundle
 from console.monitor.diagnose.llm.message import (
     Chunk,
     DiagnosisAnswer,
     DiagnosisError,
+    Investigation,
     NarrativeText,
     TokenUsage,
     ToolCall,
 )
 from console.monitor.diagnose.llm.model_client import estimate_cost
-from console.monitor.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.monitor.observe.addresses import ComponentAddresses
-from console.tikv.pd_client import PdClient, PdResponse
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-MAX_ANSWER_LENGTH = 2000
 MAX_EARLIER = 10
 CLOSE_S = 2.0  # a connection that takes longer to close is abandoned
 PROMPTS_FOLDER = "prompts"  # in the data directory, with one subdirectory per recording
 UNRECORDED_FOLDER = "unrecorded"  # subdirectory for sessions without a recording, such as shell commands
 LOG = logging.getLogger(__name__)
-
-
-class ModelTools:
-    """The read-only tools that a model can call during a diagnosis.
-
-    Args:
-        pd: The client for PD queries.
-        directory: The known components.
-        details: Fetches a component's details, including its log.
-        inspect_sql: Returns the sanitized results of the fixed SQL queries.
-    """
-
-    def __init__(
-        self,
-        pd: PdClient,
-        directory: ComponentAddresses,
-        details: Callable[[str], Awaitable[ComponentDetails]],
-        inspect_sql: Callable[[], Awaitable[str]],
-    ) -> None:
-        self._pd = pd
-        self._directory = directory
-        self._details = details
-        self._inspect_sql = inspect_sql
-
-    async def run_tool(self, name: str, arguments: Mapping[str, Any]) -> str:
-        """Execute a tool call. Invalid input and failed requests are returned as text rather than raised."""
-        if name == "pd_query":
-            path = str(arguments.get("path")).lower()
-            if path not in PD_PATHS:
-                return f"no such path; there are {', '.join(PD_PATHS)}"
-            return await self._request_pd(path)
-        if name == "region_check":
-            region = arguments.get("region")
-            if not isinstance(region, int):
-                return "region: a number is expected"
-            return await self._request_pd(f"region/id/{region}")
-        if name == "log_tail":
-            return await self._read_log_tail(str(arguments.get("component")), arguments.get("lines"))
-        if name == "sql_inspect":
-            return (await self._inspect_sql())[:MAX_ANSWER_LENGTH]
-        return f"no such tool: {clean_line(name, 40)}"
-
-    async def _request_pd(self, path: str) -> str:
-        response = await self._pd.request_any("GET", f"/{path}")
-        if response.status:
-            reply = f"{response.member} answered {response.status}: {_format_body(response)}"
-        else:
-            reply = response.failure
-        return clean_line(" ".join(reply.split()), MAX_ANSWER_LENGTH)
-
-    async def _read_log_tail(self, component: str, lines: object) -> str:
-        if component not in self._directory.instances:
-            return f"no such component; there are {', '.join(sorted(self._directory.instances))}"
-        line_count = MAX_LOG_LINES
-        if isinstance(lines, int):
-            line_count = min(MAX_LOG_LINES, max(1, lines))
-        details = await self._details(component)
-        if details.error:
-            return clean_line(details.error, 300)
-        return "\n".join(clean_line(line, 200) for line in details.log[-line_count:]) or "its log is empty"
-
-
-def _format_body(response: PdResponse) -> str:
-    return json.dumps(response.body) if response.ok else response.text
 
 
 class Diagnoser:
@@ -147,13 +77,16 @@ class Diagnoser:
         finished_run = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
         self._set_run(replace(finished_run, status=DiagnosisStatus.DONE))
 
-    def answer_by_model(self, incident: str, name: str, chunks: AsyncIterator[Chunk], note: str = "") -> None:
+    def answer_by_model(
+        self, diagnosed: DiagnosedIncident, name: str, chunks: AsyncIterator[Chunk], note: str = ""
+    ) -> None:
         """Start streaming a model's answer."""
-        self._start_run(incident, name, note)
+        incident = diagnosed.incident.id
+        self._run = replace(self._start_run(incident, name, note), rules_cause=diagnosed.diagnosis.confident_cause)
         self._task = asyncio.create_task(self._read_chunks(chunks), name=f"diagnosis {incident}")
 
     def revise_answer(self, diagnosed: DiagnosedIncident) -> None:
-        """Update a completed rule-based answer with new evidence. Model answers are never revised."""
+        """Update a completed rule-based answer with new evidence. A model is asked again instead."""
         run = self._run
         if run is None or run.author != RULES_AUTHOR or run.status is not DiagnosisStatus.DONE:
             return
@@ -173,14 +106,14 @@ class Diagnoser:
                 return run
         return None
 
-    def set_score(self, incident: str, score: DiagnosisScore) -> None:
-        """Attach a score against the injected fault to an incident's newest answer."""
+    def set_scores(self, incident: str, score: DiagnosisScore | None, rules_score: DiagnosisScore | None) -> None:
+        """Attach the scores against the injected fault to an incident's newest answer."""
         newest = self.find_run(incident)
-        for index, run in enumerate(self._earlier):
-            if run is newest:
-                self._earlier[index] = replace(run, score=score)
-        if self._run is not None and self._run.incident == incident and self._run.score != score:
-            self._set_run(replace(self._run, score=score))
+        if newest is None or (scored := replace(newest, score=score, rules_score=rules_score)) == newest:
+            return
+        self._earlier = [scored if run is newest else run for run in self._earlier]
+        if self._run is newest:
+            self._set_run(scored)
 
     def cancel(self) -> bool:
         """Cancel the streaming answer, keeping its partial text. Return False if there is none."""
@@ -241,7 +174,9 @@ class Diagnoser:
             cost = estimate_cost(run.author, chunk)
             self._set_run(replace(run, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out, cost_usd=cost))
         elif isinstance(chunk, ToolCall):
-            self._set_run(replace(run, text=f"{run.text}{clean_line(chunk.line, 200)}\n"))
+            self._set_run(replace(run, text="", steps=(*run.steps, f"checked {clean_line(chunk.line, 200)}")))
+        elif isinstance(chunk, Investigation):
+            self._set_run(replace(run, text="", steps=(f"unsure: {chunk.first.summary}",)))
         elif isinstance(chunk, DiagnosisAnswer):
             note = "; ".join(filter(None, (run.note, chunk.note)))
             finished_run = replace(run, diagnosis=chunk.diagnosis, note=note, first_text=first_text_at, finished=now)

@@ -9,10 +9,13 @@ from pathlib import Path
 
 from console.model.fault_types import FAULTS
 from console.model.incidents.diagnosis import RULES_AUTHOR, Ambiguity
+from console.model.incidents.incident import Incident
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.ambiguity import compare_diagnoses
-from console.monitor.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
-from console.monitor.diagnose.llm.message import Chunk, ToolCall
+from console.monitor.diagnose.llm.ask_schedule import MAX_ASKS, AskSchedule
+from console.monitor.diagnose.llm.bundle import LogTail, build_bundle
+from console.monitor.diagnose.llm.history import ClusterHistory
+from console.monitor.diagnose.llm.message import Chunk, DiagnosisAnswer, ToolCall
 from console.monitor.diagnose.llm.prompt import Looker
 from console.monitor.diagnose.pipeline import (
     DiagnosedIncident,
@@ -45,6 +48,7 @@ class DiagnosisPolicy:
         run_tool: Executes the model's tool calls, if the settings allow them.
         fetch_earlier_tickets: Describes earlier tickets that resemble an incident.
         fetch_changes: Lists the repository changes before an incident.
+        history: Receives the snapshots that a model's evidence needs.
     """
 
     def __init__(
@@ -58,6 +62,7 @@ class DiagnosisPolicy:
         fetch_earlier_tickets: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
         fetch_changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
         *,
+        history: ClusterHistory | None = None,
         follows_incidents: bool = True,
     ) -> None:
         self._fetch_earlier_tickets = fetch_earlier_tickets
@@ -77,7 +82,9 @@ class DiagnosisPolicy:
         self._seen_ids: set[str] = set()  # the incidents that have been considered, whether or not they were answered
         self._requested_id = ""  # the incident that the user last asked about
         self.has_model = self._model.settings.is_available
-        self._baseline_history = BaselineHistory()
+        self.asks_model_automatically = self.has_model and self._auto == "model"
+        self._history = history or ClusterHistory()
+        self._schedules: dict[str, AskSchedule] = {}  # by incident
         self.max_answer_s = self._model.settings.whole_s  # the timeout for a whole model answer
 
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
@@ -90,8 +97,10 @@ class DiagnosisPolicy:
         """
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
         self._revise_answers(recent)
-        if self._model.settings.is_available and all(each.incident.ended is not None for each in recent):
-            self._baseline_history.add_sample(self._pipeline.cluster)
+        if self.has_model:
+            self._history.add(
+                self._pipeline.cluster, is_healthy=all(each.incident.ended is not None for each in recent)
+            )
         if self._auto == "off":
             return []
 
@@ -104,6 +113,7 @@ class DiagnosisPolicy:
             open_candidates = [each for each in candidates if each.incident.ended is None]  # These always rank higher.
             worst = max(reversed(open_candidates or candidates), key=rank_incident)  # The newest incident wins a tie.
             self._answer_automatically(worst, is_new=worst in new)
+        self._ask_model_if_due()
         return new
 
     def _revise_answers(self, recent: Sequence[DiagnosedIncident]) -> None:
@@ -118,10 +128,27 @@ class DiagnosisPolicy:
         return [each for each in settled if can_displace(each, shown_incident)]
 
     def _answer_automatically(self, worst: DiagnosedIncident, *, is_new: bool) -> None:
-        if is_new and self._auto == "model" and self._model.settings.is_available:
-            self._ask_model(worst)
-        elif is_new or self._should_replace_shown(worst):
+        if is_new or self._should_replace_shown(worst):
             self._diagnoser.answer_by_rules(worst)
+
+    def _ask_model_if_due(self) -> None:
+        """Ask about the displayed incident, unless the user has canceled that. Until then, the rules answer."""
+        shown = self._find_shown_incident()
+        if not self.asks_model_automatically or shown is None or self._diagnoser.streaming:
+            return
+        if shown.incident.ended is None and self._get_schedule(shown).is_due(shown, self._pipeline.cluster):
+            self._ask_model(shown)
+
+    def _get_schedule(self, diagnosed: DiagnosedIncident) -> AskSchedule:
+        if diagnosed.incident.id not in self._schedules:
+            open_ids = {each.incident.id for each in self._pipeline.diagnosed if each.incident.ended is None}
+            self._schedules = {key: each for key, each in self._schedules.items() if key in open_ids}
+        return self._schedules.setdefault(diagnosed.incident.id, AskSchedule())
+
+    def find_streaming_incident(self) -> Incident | None:
+        """Return the incident that a model is diagnosing."""
+        shown = self._find_shown_incident()
+        return shown.incident if shown is not None and self._is_model_answering() else None
 
     def _find_incident(self, incident_id: str) -> DiagnosedIncident | None:
         for diagnosed in self._pipeline.diagnosed:
@@ -171,7 +198,7 @@ class DiagnosisPolicy:
 
         self._requested_id = diagnosed.incident.id
         self._seen_ids.add(diagnosed.incident.id)
-        if is_automatic and self._auto != "model":
+        if is_automatic and (self._auto != "model" or self._get_schedule(diagnosed).ask_count >= MAX_ASKS):
             self._diagnoser.answer_by_rules(diagnosed)
             return f"rule-based diagnosis of {diagnosed.incident.component}"
         if refusal := self.gate.refusal:
@@ -199,12 +226,13 @@ class DiagnosisPolicy:
         return None if ambiguity is None else (diagnosed.incident.id, ambiguity)
 
     def _ask_model(self, diagnosed: DiagnosedIncident) -> None:
+        schedule = self._get_schedule(diagnosed)
+        schedule.note_ask(diagnosed, self._pipeline.cluster)
         with use_correlation_id():
-            self._diagnoser.answer_by_model(
-                diagnosed.incident.id, self._model.settings.model, self._stream_model_answer(diagnosed), self._note
-            )
+            chunks = self._stream_model_answer(diagnosed, schedule)
+            self._diagnoser.answer_by_model(diagnosed, self._model.settings.model, chunks, self._note)
 
-    async def _stream_model_answer(self, diagnosed: DiagnosedIncident) -> AsyncIterator[Chunk]:
+    async def _stream_model_answer(self, diagnosed: DiagnosedIncident, schedule: AskSchedule) -> AsyncIterator[Chunk]:
         tickets = await self._fetch_earlier_tickets(diagnosed) if self._fetch_earlier_tickets is not None else ()
         changes = await self._fetch_changes(diagnosed) if self._fetch_changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
@@ -216,7 +244,7 @@ class DiagnosisPolicy:
             logs,
             earlier_tickets=tickets,
             changes=changes,
-            calm=self._baseline_history,
+            history=self._history,
             impact=diagnosed.impact,
         )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
@@ -226,15 +254,17 @@ class DiagnosisPolicy:
         async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._run_tool, diagnosed.incident.id):
             if isinstance(chunk, ToolCall):
                 tool_calls.append(chunk)
+            elif isinstance(chunk, DiagnosisAnswer):
+                schedule.answer = chunk.diagnosis
             yield chunk
         if tool_calls:
             await self._save(save_tool_calls, diagnosed.incident.id, tool_calls)
 
     async def _wait_for_inspection(self, began: float) -> None:
-        """Give a new SQL incident's first inspection time to finish, because a model answer is never revised."""
+        """Give a new SQL incident's first inspection time to finish, if the user has asked before that."""
         for _ in range(round(MAX_INSPECTION_WAIT_S / SETTLE_S)):
-            inspection = self._pipeline.cluster.sql.inspection
-            if inspection is not None and inspection.t >= began:
+            sql = self._pipeline.cluster.sql
+            if sql.login_problem or (sql.inspection is not None and sql.inspection.t >= began):
                 return
             await asyncio.sleep(SETTLE_S)
 

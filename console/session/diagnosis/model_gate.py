@@ -83,8 +83,8 @@ class ModelGate:
         return (
             f"Diagnosis, ask and synth can use {clean_line(self.model.model, 80)} at "
             f"{clean_line(self.model.server, 200)}. It would receive your questions, the files that you name, cluster "
-            "state, tickets, reports and server log lines. Known secrets are redacted, but files and logs can contain "
-            f"your data.{cost}"
+            "state, tickets, reports, server log lines and SQL statements without their values. Known secrets are "
+            f"redacted, but files and logs can contain your data.{cost}"
         )
 
     def _read_consent(self) -> bool | None:

@@ -10,7 +10,8 @@ from msgspec import Struct
 from console.model.incidents.diagnosis import Diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
-from console.monitor.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
+from console.monitor.diagnose.llm.bundle import Bundle, build_bundle
+from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
@@ -110,9 +111,9 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
 
     # The evidence for the model compares the incident with this sample of the healthy cluster.
     data_plane_pipeline = flight.pipelines.get(DATA_PLANE_MODE)
-    healthy_history = BaselineHistory()
+    healthy_history = ClusterHistory()
     if data_plane_pipeline is not None:
-        healthy_history.add_sample(data_plane_pipeline.cluster)
+        healthy_history.add(data_plane_pipeline.cluster, is_healthy=True)
 
     targets = flight.choose_targets()
     component = flight.get_expected_component(targets)
@@ -165,11 +166,11 @@ def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Diagnos
     return None
 
 
-def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, healthy_history: BaselineHistory) -> Bundle | None:
+def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, healthy_history: ClusterHistory) -> Bundle | None:
     diagnosed = _find_first_incident(pipeline, fault_t)
     if diagnosed is None:
         return None
-    return build_bundle(diagnosed.incident, pipeline.cluster, calm=healthy_history, impact=diagnosed.impact)
+    return build_bundle(diagnosed.incident, pipeline.cluster, history=healthy_history, impact=diagnosed.impact)
 
 
 def _rank_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Ranking:

@@ -36,6 +36,7 @@ from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections
 from .labeled_rows import LABEL_WIDTH, LabeledRow, draw_row, fit_rows
 from .shown_diagnosis import (
+    describe_agreement,
     find_contradiction,
     find_deciding_test,
     find_open_cause,
@@ -65,6 +66,14 @@ def _is_awaiting_first_token(run: DiagnosisRun) -> bool:
 
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
     return ("reading", "accent") if _is_awaiting_first_token(run) else _STATUS_WORDS[run.status]
+
+
+def _describe_scores(run: DiagnosisRun) -> str:
+    """Name the injected fault. Beside a model's answer, the rules have a score of their own."""
+    if run.rules_score is None:
+        return "" if run.score is None else run.score.describe_outcome()
+    model = "no answer" if run.score is None else run.score.grade
+    return f"{run.rules_score.fault}; model {model}, rules {run.rules_score.grade}"
 
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
@@ -220,8 +229,8 @@ class DiagnosisView(Pane, TextListing):
 
         injection = self.view.find_cause(run.incident)
         rows.append(LabeledRow("Action", describe_action(diagnosis, injection, self.view)))
-        if run.score is not None:
-            rows.append(LabeledRow("Injected", ((run.score.describe_outcome(), "t"),)))
+        if outcome := _describe_scores(run):
+            rows.append(LabeledRow("Injected", ((outcome, "t"),)))
         head = _wrap_paragraph(headline, columns, "strong")
         lines = [*head, EMPTY_LINE, *fit_rows(rows, columns, height - len(head))]
         return lines if injection is not None else lines + build_commands(diagnosis, columns)
@@ -297,6 +306,10 @@ class DiagnosisView(Pane, TextListing):
         if run.cost_usd is not None:
             parts.append(line((f"${run.cost_usd:.4f}", "dim")))
         rows = [join_parts(parts, columns)]
+        for step in run.steps:
+            rows += _wrap_paragraph(step, columns, "dim", line(("› ", "dim")), 2)
+        if agreement := describe_agreement(self.view):
+            rows += _wrap_paragraph(agreement, columns, "dim")
         if run.error:
             rows += _wrap_paragraph(run.error, columns, "bad", line(("✖ ", "bad")), 2)
         if run.note:

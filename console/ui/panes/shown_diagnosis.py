@@ -147,7 +147,7 @@ def _choose_diagnosis(view: View) -> Diagnosis | None:
     """Return the model's diagnosis if there is one, otherwise the rule-based diagnosis.
 
     The rule-based diagnosis is also preferred if the model contradicts it on an incident with a reported cause (a
-    fact), or if the cause has ended, because only the rule-based text says so.
+    fact), if the model's answer is outdated, or if the cause has ended, because only the rule-based text says so.
     """
     rules_run = find_rules_answer(view)
     rules_diagnosis = None
@@ -156,28 +156,52 @@ def _choose_diagnosis(view: View) -> Diagnosis | None:
         if rules_diagnosis.is_over:
             return rules_diagnosis
         has_facts = any(incident.facts for incident in view.incidents if incident.id == rules_run.incident)
-        if has_facts and find_contradiction(view):
+        if (has_facts and find_contradiction(view)) or is_outdated(view):
             return rules_diagnosis
     if view.diagnosis is not None and view.diagnosis.diagnosis is not None:
         return view.diagnosis.diagnosis
     return rules_diagnosis
 
 
+def is_outdated(view: View) -> bool:
+    """Return whether the rules are confident of a cause that the model has not found, or that came after its ask."""
+    run = view.diagnosis
+    rules_run = find_rules_answer(view)
+    if run is None or run.diagnosis is None or rules_run is None or rules_run.diagnosis is None:
+        return False
+    cause = rules_run.diagnosis.confident_cause
+    return cause not in (None, run.diagnosis.cause) and (cause != run.rules_cause or run.diagnosis.cause is None)
+
+
+def describe_agreement(view: View) -> str:
+    """Compare a model's answer with the rules. The result is empty without both, and for a contradiction."""
+    run = view.diagnosis
+    rules_run = find_rules_answer(view)
+    if run is None or run.diagnosis is None or rules_run is None or rules_run.diagnosis is None:
+        return ""
+    if run.diagnosis.cause is None:
+        return (
+            "the model found no cause" if rules_run.diagnosis.cause else "neither the model nor the rules found a cause"
+        )
+    if rules_run.diagnosis.cause is None:
+        return "the rules found no cause"
+    return "the model and the rules agree" if run.diagnosis.cause == rules_run.diagnosis.cause else ""
+
+
 def find_contradiction(view: View) -> DiagnosisRun | None:
     """Return the rule-based run, or else the latest run by another author, if it contradicts the diagnosis.
 
-    Two diagnoses of an incident disagree if they name a different fault or component.
+    Two diagnoses of an incident disagree if they name a different fault or component. An unknown fault names none.
     """
     run = view.diagnosis
     if run is None or run.diagnosis is None:
         return None
-    answer = (run.diagnosis.fault, run.diagnosis.component)
     for other in (find_rules_answer(view), *view.earlier):
         if other is None or other.diagnosis is None:
             continue
         if other.incident == run.incident and other.author != run.author:
-            other_answer = (other.diagnosis.fault, other.diagnosis.component)
-            return other if other_answer != answer else None
+            causes = {run.diagnosis.cause, other.diagnosis.cause} - {None}
+            return other if len(causes) > 1 else None
     return None
 
 

@@ -394,6 +394,33 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     assert "Next test dmesg or State.OOMKilled" in text
 
 
+@pytest.mark.parametrize(
+    ("model_fault", "rules_then", "headline", "remark"),
+    [
+        ("loss", None, "loss on tikv1", "the model and the rules agree"),
+        ("latency", ("loss", "tikv1"), "latency on tikv1", "CONTRADICTION"),
+        ("latency", None, "(rule-based)", "CONTRADICTION"),
+        ("unknown", ("loss", "tikv1"), "(rule-based)", "the model found no cause"),
+    ],
+)
+async def test_model_answer_leads_unless_it_is_outdated(
+    model_fault: str, rules_then, headline: str, remark: str
+) -> None:
+    view = play("loss tikv1", 30)[-1]
+    rules = view.verdicts[view.diagnosis.incident]
+    assert rules.confident_cause == ("loss", "tikv1")
+    answer = replace(rules, fault=model_fault, sections=None, narrative="Because.")
+    run = replace(
+        view.diagnosis, author="a-model", diagnosis=answer, rules_cause=rules_then, steps=("checked pd_query",)
+    )
+
+    text = await read_pane(replace(view, diagnosis=run), "#diagnosis", (160, 60))
+    assert headline in text
+    assert ("(rule-based)" in text) == (headline == "(rule-based)")
+    assert remark in text
+    assert "checked pd_query" in text
+
+
 def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
     view = fakes.build_contradicting()
     agreeing_run = kill_samples.build_diagnosis_run(author="rules")  # a kill, like the LLM's diagnosis

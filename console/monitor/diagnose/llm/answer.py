@@ -75,7 +75,7 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     try:
         raw = msgspec.json.decode(text, type=_RawAnswer)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
-        remedy = 'a local server needs diagnose.api = "openai" to enforce it'
+        remedy = 'use a larger model, or diagnose.api = "openai" with a server that enforces schemas'
         raise DiagnosisError(f"the response does not match the schema: {format_error(error)}; {remedy}") from error
     doubts = _list_doubts(raw, bundle)
     note = f"ungrounded: {'; '.join(doubts)}" if doubts else ""

@@ -8,19 +8,15 @@ fence. The same evidence always produces the same text.
 from __future__ import annotations
 
 import re
-from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from secrets import token_hex
-from statistics import median
 
 from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
-from console.model.cluster import Cluster, Probe, format_source
-from console.model.component import Role, natural_sort_key
-from console.model.health.membership import list_components, list_plain_servers
+from console.model.cluster import Cluster, format_source
+from console.model.component import natural_sort_key
 from console.model.impact_periods import Source
-from console.model.incidents.incident import Incident
-from console.model.observation import Reach
+from console.model.incidents.incident import Finding, Incident
 from console.model.servers.election_settings import read_pd_settings, read_raft_settings
 from console.model.servers.locations import map_zones
 from console.model.sql.sql_causes import Layer
@@ -28,19 +24,21 @@ from console.monitor.diagnose.commands import KnownComponent, find_component
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
 from console.monitor.impact.app_text import list_affected
 from console.monitor.impact.impact_text import describe_impact, list_impact_sentences
+from console.monitor.state.client_metrics.workload import compare_throughput
 from console.util.safe_output import clean_line
 
-from .request_path import describe_inspection, describe_request_path, format_baseline, group_sql_metrics
+from .clues import describe_clues, describe_gaps, gather_suspects
+from .history import ClusterHistory
+from .request_path import describe_apps, describe_inspection, describe_request_path
+from .servers import describe_server, format_baseline
 
-TOKEN_BUDGET = 2500  # for all evidence of one incident
+TOKEN_BUDGET = 2600  # for all evidence of one incident
 CHARS_PER_TOKEN = 3.3  # measured average for this kind of text (docs/facts/diagnosis.md 2.1)
 FRAME_LENGTH = 400  # characters reserved for the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "tikv", *(layer.value for layer in Layer))
-MAX_HISTORY_SAMPLES = 600  # one sample per second
-BASELINE_SAMPLES = 30  # samples per median
-MIN_THROTTLED_PCT = 5.0
+MAX_SERVERS = 12  # the suspects come first
 MAX_NAMES_SHARE = 0.2  # fraction of the budget for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
@@ -69,40 +67,6 @@ class Bundle:
         return int(measure_size(self.text) / CHARS_PER_TOKEN)
 
 
-class BaselineHistory:
-    """Keeps metric samples from periods with no open incident, as the baseline for the evidence bundle."""
-
-    def __init__(self) -> None:
-        self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_HISTORY_SAMPLES)
-
-    def add_sample(self, cluster: Cluster) -> None:
-        """Sample a healthy cluster's metrics, at most once per second."""
-        if self._samples and cluster.t - self._samples[-1][0] < 1:
-            return
-        metrics: dict[str, float | None] = {}
-        for name, probe in _list_probes(cluster):
-            if probe.reach is Reach.OK:
-                metrics[name] = probe.rtt_ms
-        for name, instance in cluster.instances.items():
-            if instance.stats:
-                metrics[f"{name} CPU"] = instance.stats.cpu_pct
-        if cluster.workload.intervals:
-            metrics["throughput"] = cluster.workload.intervals[-1].ops
-        if rates := cluster.sql.measure_rates(cluster.t):
-            for group in group_sql_metrics(rates).values():
-                metrics.update(group)
-        measured = {name: value for name, value in metrics.items() if value is not None}
-        self._samples.append((cluster.t, measured))
-
-    def find_baseline(self, began: float) -> dict[str, float]:
-        """Return the median of each metric over the last samples before `began`."""
-        before = [sample for t, sample in self._samples if t < began][-BASELINE_SAMPLES:]
-        baseline = {}
-        for name in set().union(*before):
-            baseline[name] = median(sample[name] for sample in before if name in sample)
-        return baseline
-
-
 def measure_size(text: str) -> int:
     """Return the size that a text counts toward the budget, in UTF-8 bytes."""
     return len(text) if text.isascii() else len(text.encode())
@@ -114,47 +78,45 @@ def build_bundle(
     logs: tuple[LogTail, ...] = (),
     earlier_tickets: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
-    calm: BaselineHistory | None = None,
+    history: ClusterHistory | None = None,
     impact: ImpactSummary = NO_MEASUREMENT,
 ) -> Bundle:
     """Build the evidence bundle for an incident.
 
-    It covers the timeline, SQL apps, request path, SQL inspection, topology, election settings, load, probes, regions,
-    collection gaps, repository changes, earlier tickets and logs, in that order of importance.
+    Its sections are in order of importance, because the last ones are cut if they exceed the budget.
 
     Args:
-        calm: The metrics from periods with no incident. Without it, only throughput has a baseline.
+        history: Without it, the servers' metrics have no baseline.
     """
     began = incident.began
-    baseline = calm.find_baseline(began) if calm else {}
+    suspects = gather_suspects(incident, cluster)
     lines = _Lines()
     _add_timeline(lines, incident, cluster)
-    if list_affected(impact):
-        sentences = list_impact_sentences(impact, is_open=incident.ended is None)
-        lines.add_section("SQL APPS (users or databases; their names are anybody's)", sentences)
-    lines.add_section("REQUEST PATH", list(describe_request_path(cluster, began, baseline)))
+    lines.add_section("NOT MEASURED", list(describe_gaps(suspects, cluster, began)))
+    lines.add_section("DERIVED OBSERVATIONS", list(describe_clues(incident, suspects, cluster)))
+    sentences = list_impact_sentences(impact, is_open=incident.ended is None) if list_affected(impact) else ()
+    lines.add_section("SQL APPS (users or databases; their names are anybody's)", [*sentences, *describe_apps(cluster)])
+    _add_load(lines, cluster, began, impact)
+    lines.add_section("REQUEST PATH", list(describe_request_path(cluster, began)))
     if (inspection := cluster.sql.inspection) and inspection.t >= began:
         title = f"SQL INSPECTION at {inspection.t - began:+.1f} (first rows of each query)"
         lines.add_section(title, list(describe_inspection(inspection)))
-    _add_topology(lines, cluster, began)
-    _add_election_settings(lines, cluster)
-    _add_load(lines, cluster, began, baseline, impact)
-    _add_probes(lines, cluster, began, baseline)
+    _add_servers(lines, incident, cluster, history or ClusterHistory())
     _add_regions(lines, cluster)
-    _add_collection_gaps(lines, cluster, began)
+    _add_election_settings(lines, cluster)
     lines.add_section("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)", changes)
     lines.add_section("EARLIER INCIDENTS LIKE IT (the same may look the same and be another)", earlier_tickets)
     _add_logs(lines, logs)
 
     # The component names always come last, and the evidence gets the rest of the budget.
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
-    known_components = _map_components(incident, cluster)
+    known_components = map_components(incident, cluster)
     names_text = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
     evidence_text, kept_ids = lines.join_lines(budget - measure_size(f"\n{names_text}"))
     return Bundle(f"{evidence_text}\n{names_text}", kept_ids, known_components)
 
 
-def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
+def map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
     """Return the components, keyed by unique names that are safe to include in the prompt.
 
     The incident's components come first, so that they are kept if the list is truncated.
@@ -231,10 +193,23 @@ def _add_timeline(lines: _Lines, incident: Incident, cluster: Cluster) -> None:
         f"began at {-began:+.1f}; a fault that was there then may be older. The sections after TIMELINE describe now."
     )
     lines.add_heading("TIMELINE")
-    for finding in sorted(incident.findings, key=lambda finding: finding.seen)[:MAX_FINDINGS]:
-        source = format_source(finding.source.value, cluster)
-        end_text = "" if finding.cleared is None else f", gone at {finding.cleared - began:+.1f}"
-        lines.add_evidence(f"{finding.seen - began:+.1f} {source}: {finding.text}{end_text}")
+    for finding in sorted(incident.findings, key=lambda finding: finding.onset)[:MAX_FINDINGS]:
+        lines.add_evidence(_describe_finding(finding, began, cluster))
+
+
+def _describe_finding(finding: Finding, began: float, cluster: Cluster) -> str:
+    """A finding is dated by its onset, because its end can be backdated to before its detection."""
+    notes = [f"occurred {finding.times} times"] if finding.times > 1 else []
+    if finding.cleared is not None:
+        notes.append(f"ended at {max(finding.cleared, finding.onset) - began:+.1f}")
+    if finding.is_left_over:
+        notes.append("left over from an earlier incident")
+    if finding.is_aftermath:
+        notes.append("began after the cause had ended")
+    if not finding.is_strong:
+        notes.append("weak")
+    text = f"{finding.onset - began:+.1f} {format_source(finding.source.value, cluster)}: {finding.text}"
+    return f"{text} ({'; '.join(notes)})" if notes else text
 
 
 def _add_logs(lines: _Lines, logs: Iterable[LogTail]) -> None:
@@ -244,32 +219,19 @@ def _add_logs(lines: _Lines, logs: Iterable[LogTail]) -> None:
             lines.add_evidence(_LONG_NUMBERS.sub("#", clean_line(line, 160)))
 
 
-def _add_topology(lines: _Lines, cluster: Cluster, began: float) -> None:
-    lines.add_heading("TOPOLOGY")
-    leader = cluster.leader or "unknown"
-    members = sorted(cluster.members, key=natural_sort_key)
-    member_list = ", ".join(members) or "none seen"
-    lines.add_evidence(f"PD members: {member_list}; leader: {leader}")
-    for name in sorted(cluster.stores, key=natural_sort_key):
-        store = cluster.stores[name]
-        pd = store.pd
-        instance = cluster.instances.get(name)
-        parts = [f"store {name}", f"container {instance.state}" if instance else "container unknown"]
-        if instance and instance.exit_code is not None and instance.state == "exited":
-            parts.append(f"exit code {instance.exit_code}")
-        if pd is not None:
-            age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - began:+.1f}"
-            parts.append(f"PD says {pd.state}{age}, leads {pd.leaders or 0}, holds {pd.regions or 0}")
-        lines.add_evidence("; ".join(parts))
-    for name in members:
-        instance = cluster.instances.get(name)
-        state = instance.state if instance else "unknown"
-        lines.add_evidence(f"PD member {name}: container {state}")
-    for name in list_components(cluster, Role.TIDB):
-        instance = cluster.instances.get(name)
-        server = cluster.sql_servers.get(name)
-        address = f" at {server.address}" if server and server.address else ""
-        lines.add_evidence(f"TiDB server {name}{address}: container {instance.state if instance else 'unknown'}")
+def _add_servers(lines: _Lines, incident: Incident, cluster: Cluster, history: ClusterHistory) -> None:
+    """List the servers by name, so that the order does not reveal the suspects."""
+    names = sorted({*cluster.stores, *cluster.members, *cluster.sql_servers, *cluster.instances}, key=natural_sort_key)
+    with_findings = {finding.component for finding in incident.findings}
+    shown = set(
+        sorted(names, key=lambda name: (name not in incident.components, name not in with_findings))[:MAX_SERVERS]
+    )
+    lines.add_heading("SERVERS (key metrics, and any that have doubled or halved)")
+    for name in filter(shown.__contains__, names):
+        for line in describe_server(name, cluster, history, incident.began):
+            lines.add_evidence(line)
+    if len(names) > len(shown):
+        lines.add_evidence(f"{len(names) - len(shown)} more servers are not shown")
     zones = map_zones(cluster)
     for zone in sorted(set(zones.values())):
         names = sorted((name for name in zones if zones[name] == zone), key=natural_sort_key)
@@ -285,12 +247,9 @@ def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
     lines.add_section("ELECTION SETTINGS", facts)
 
 
-def _add_load(
-    lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float], impact: ImpactSummary
-) -> None:
-    lines.add_heading('LOAD ("usual" is from before the incident)')
-    earlier_ops = [interval.ops for interval in cluster.workload.intervals if interval.t < began][-BASELINE_SAMPLES:]
-    baseline_ops = baseline.get("throughput", median(earlier_ops) if earlier_ops else None)
+def _add_load(lines: _Lines, cluster: Cluster, began: float, impact: ImpactSummary) -> None:
+    lines.add_heading("LOAD")
+    baseline_ops, _ = compare_throughput(cluster.workload, began) or (None, None)
     recent_ops = (
         " ".join(f"{interval.ops:.0f}" for interval in cluster.workload.intervals[-10:] if interval.t >= began)
         or "none yet"
@@ -301,36 +260,6 @@ def _add_load(
         description = describe_impact(impact, is_open=True)
         if description:
             lines.add_evidence(description)
-    for name in sorted(cluster.instances, key=natural_sort_key):
-        stats = cluster.instances[name].stats
-        if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
-            # The engine sums throttled time over all threads, so it is not a percentage of wall time.
-            throttled_text = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
-            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{format_baseline(baseline.get(f'{name} CPU'))}"
-            lines.add_evidence(f"{name}: {cpu}{throttled_text}, memory {stats.mem >> 20} MiB")
-
-
-def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
-    for name in sorted({*cluster.stores, *list_plain_servers(cluster)}, key=natural_sort_key):
-        yield f"{name} status port", cluster.get_port_probe(name)
-    for name in sorted(cluster.members, key=natural_sort_key):
-        for endpoint, probe in cluster.get_probes(name).items():
-            if endpoint in ("ping", "stores"):
-                yield f"{name} {endpoint}", probe
-
-
-def _add_probes(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float]) -> None:
-    lines.add_heading("PROBES (ours, direct)")
-    for name, probe in _list_probes(cluster):
-        if probe.reach is Reach.OK and probe.rtt_ms is not None:
-            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{format_baseline(baseline.get(name))}")
-        else:  # `rtt_ms` is from the last successful probe
-            since = "" if probe.down_since is None else f" since {probe.down_since - began:+.1f}"
-            lines.add_evidence(f"{name}: {probe.reach.value}{since}")
-    for name in sorted(cluster.members, key=natural_sort_key):
-        unhealthy_members = sorted(n for n, ok in cluster.members[name].health.items() if not ok)
-        if unhealthy_members:
-            lines.add_evidence(f"{name} cannot reach {', '.join(unhealthy_members)}")
 
 
 def _add_regions(lines: _Lines, cluster: Cluster) -> None:
@@ -342,13 +271,3 @@ def _add_regions(lines: _Lines, cluster: Cluster) -> None:
         lines.add_evidence(f"PD schedulers: {', '.join(cluster.schedulers[:12])}")
     if cluster.operators:
         lines.add_evidence(f"PD operators running: {len(cluster.operators)}; first: {cluster.operators[0][:120]}")
-
-
-def _add_collection_gaps(lines: _Lines, cluster: Cluster, began: float) -> None:
-    lost_sources = [s for s in cluster.sources.values() if not s.ok]
-    lines.add_heading("COLLECTION GAPS")
-    if not lost_sources:
-        lines.add_evidence("none: every source of observations answers")
-    for source in lost_sources:
-        since = "the start" if source.last_ok is None else f"{source.last_ok - began:+.1f}"
-        lines.add_evidence(f"{source.name}: nothing since {since}: {source.error}")

@@ -53,7 +53,13 @@ class ToolCall(Struct, frozen=True):
     def line(self) -> str:
         """A one-line description of the call, for display."""
         arguments = " ".join(str(value) for value in self.asked.values())
-        return f"[tool call: {self.tool} {arguments}]".replace(" ]", "]")
+        return f"{self.tool} {arguments}".strip()
+
+
+class Investigation(Struct, frozen=True):
+    """The model's first answer was unsure, so it now gets tools. The narrative starts over."""
+
+    first: Diagnosis
 
 
 class DiagnosisAnswer(Struct, frozen=True):
@@ -67,7 +73,11 @@ class DiagnosisError(Exception):
     """The model did not produce a valid answer. Text that was already streamed is kept."""
 
 
-Chunk = NarrativeText | Thinking | TokenUsage | ToolCall | DiagnosisAnswer
+class InvalidRequestError(DiagnosisError):
+    """The server rejected the request's content, perhaps only an optional field."""
+
+
+Chunk = NarrativeText | Thinking | TokenUsage | ToolCall | Investigation | DiagnosisAnswer
 
 
 # Wire format of Messages API events. Errors and usage are shared with Chat Completions.
@@ -216,6 +226,12 @@ class Message:
         return "".join("".join(block.parts) for block in self.blocks.values() if block.kind == "text")
 
     @property
+    def json_text(self) -> str:
+        """The outermost braces and their content. Without an enforced schema, a model may add prose or a code fence."""
+        text = self.text.rpartition("</think>")[2]
+        return text[text.find("{") : text.rfind("}") + 1] if "{" in text else text
+
+    @property
     def calls(self) -> list[Block]:
         return [block for block in self.blocks.values() if block.kind == "tool_use"]
 
@@ -313,7 +329,7 @@ class _NarrativeState(Enum):
 class Narrative:
     """Incrementally extracts the `narrative` field from a streamed JSON answer. Plain text is passed through."""
 
-    _FIELD_START = re.compile(r'\s*+\{\s*+"narrative"\s*+:\s*+"')
+    _FIELD_START = re.compile(r'\s*+(?:```\w*+\s*+)?\{\s*+"narrative"\s*+:\s*+"')
     # Matches only complete characters of a JSON string, because escapes and surrogate pairs can span fragments.
     _COMPLETE_CHARACTERS = re.compile(
         r'(?>[^"\\]|\\[^u]|\\u(?![dD][89abAB])[0-9a-fA-F]{4}|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+'
@@ -354,7 +370,7 @@ class Narrative:
         stripped = self._pending_text.lstrip()
         if not stripped:
             return ""
-        if stripped.startswith("{"):
+        if stripped.startswith(("{", "`")):
             if len(stripped) >= MAX_PREAMBLE_LENGTH:
                 self._state = _NarrativeState.DONE
             return ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import os
 import re
 from collections.abc import AsyncGenerator, Mapping
 from typing import Any
@@ -16,9 +17,11 @@ from console.util.http import http_body
 from console.util.safe_output import clean_line
 
 from .answer import format_error
-from .message import Chunk, DiagnosisError, Message, read_error_text
+from .message import Chunk, DiagnosisError, InvalidRequestError, Message, read_error_text
 
+INVALID_REQUEST_STATUSES = (400, 422)
 LOCAL_TEMPERATURE = 0.2  # server defaults are tuned for chat
+_CREDENTIAL_VARIABLES = ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN")
 _GATEWAY_REMEDY = 'a gateway to Claude needs ANTHROPIC_API_KEY and diagnose.api = "anthropic"'
 _LOCAL_REMEDY_BY_STATUS = {
     401: f"set its API key in diagnose.headers; {_GATEWAY_REMEDY}",
@@ -29,6 +32,8 @@ _MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-
 
 class MessagesApi:
     """Anthropic's Messages API, called through the SDK."""
+
+    optional_fields = ("output_config", "thinking")  # which a gateway may reject
 
     def __init__(self, base_url: str, root_url: str, headers: Mapping[str, str] | None) -> None:
         self._base_url = base_url  # as configured, for error messages
@@ -87,12 +92,14 @@ class MessagesApi:
                     if event.event not in (None, "ping"):
                         yield event.data
         except anthropic.AuthenticationError as error:
-            raise DiagnosisError("the API key was rejected (401); check ANTHROPIC_API_KEY") from error
+            names = " and ".join(name for name in _CREDENTIAL_VARIABLES if os.environ.get(name))
+            reason = clean_line(_get_api_message(error), 200)
+            raise DiagnosisError(f"the credential was rejected (401): {reason}; check {names}") from error
         except anthropic.RateLimitError as error:
             # A spending cap is a 429 too, and only the API's message says whether waiting helps.
             raise DiagnosisError(f"rate limited (429): {clean_line(_get_api_message(error), 400)}") from error
         except anthropic.APIStatusError as error:
-            raise DiagnosisError(f"the API failed: {_describe_status_error(error)}") from error
+            raise _choose_error(error.status_code)(f"the API failed: {_describe_status_error(error)}") from error
         except anthropic.APIConnectionError as error:
             if has_responded:  # Newer SDK versions wrap errors in the body too.
                 raise DiagnosisError(describe_lost_connection(error.__cause__ or error)) from error
@@ -103,6 +110,8 @@ class MessagesApi:
 
 class ChatCompletionsApi:
     """The OpenAI-compatible API of servers such as llama.cpp, Ollama and vLLM."""
+
+    optional_fields = ("reasoning_effort", "response_format")
 
     def __init__(self, root_url: str, headers: Mapping[str, str] | None) -> None:
         self._root_url = root_url
@@ -123,6 +132,7 @@ class ChatCompletionsApi:
             "model": request["model"],
             "max_tokens": request["max_tokens"],
             "temperature": LOCAL_TEMPERATURE,
+            "reasoning_effort": "none",  # Thinking counts toward `max_tokens`, and Ollama enables it by default.
             "messages": [{"role": "system", "content": request["system"][0]["text"]}, *request["messages"]],
             "stream": True,
             "stream_options": {"include_usage": True},
@@ -150,13 +160,17 @@ class ChatCompletionsApi:
             if status != 200:
                 reason = read_error_text(await response.aread()) or response.reason_phrase
                 remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
-                raise DiagnosisError(f"the model server returned {status}: {clean_line(reason, 140)}; {remedy}")
+                raise _choose_error(status)(f"the model server returned {status}: {clean_line(reason, 140)}; {remedy}")
             async for line in response.aiter_lines():
                 field, _, data = line.partition(":")
                 if data.strip() == "[DONE]":
                     return
                 if field == "data":
                     yield data
+
+
+def _choose_error(status: int) -> type[DiagnosisError]:
+    return InvalidRequestError if status in INVALID_REQUEST_STATUSES else DiagnosisError
 
 
 def describe_unreachable(base_url: str, error: Exception) -> str:

@@ -13,6 +13,7 @@ import importlib
 import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from itertools import combinations
 from typing import Any, Protocol
 
 from msgspec import Struct
@@ -25,9 +26,27 @@ from console.util.secrets import register_credentials, register_environment_secr
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import CHARS_PER_TOKEN, Bundle, measure_size
-from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall
+from .message import (
+    Chunk,
+    DiagnosisAnswer,
+    DiagnosisError,
+    InvalidRequestError,
+    Investigation,
+    Message,
+    TokenUsage,
+    ToolCall,
+)
 from .model_apis import ChatCompletionsApi, MessagesApi, describe_lost_connection, describe_unreachable
-from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
+from .prompt import (
+    INVESTIGATION_PROMPT,
+    MODEL_TOOLS,
+    Looker,
+    build_answer_schema,
+    build_system_prompt,
+    build_user_text,
+    describe_schema,
+    fence_text,
+)
 
 DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp accepts any model name
@@ -38,6 +57,7 @@ MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
 MAX_LOCAL_ANSWER_S = 600.0
 MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
+DEFAULT_TOOL_CALLS = 3
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
 # USD per million (input, output) tokens. For cost estimates. A tier alias selects its last entry.
@@ -52,6 +72,7 @@ HIGHEST_PRICE = (10.0, 50.0)  # across all Anthropic models
 CACHE_WRITE_FACTOR = 1.25  # relative to the input price
 CACHE_READ_FACTOR = 0.1  # relative to the input price
 MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}  # for example, "haiku"
+_NO_USAGE = TokenUsage(0, 0)
 
 
 class ModelSettings(Struct, frozen=True):
@@ -63,6 +84,7 @@ class ModelSettings(Struct, frozen=True):
     gap_s: float = MAX_EVENT_GAP_S
     headers: Mapping[str, str] | None = None
     looks: int = 0  # maximum number of tool calls; 0 disables tools
+    has_advisor_tools: bool = False  # `ask` gets tools only if the user has set their number
     is_local: bool = False  # uses Chat Completions, and never receives the Anthropic key
     has_key: bool = False  # an Anthropic credential is set in the environment
 
@@ -124,7 +146,8 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
         whole_s=settings.timeout or MAX_ANSWER_S,
         gap_s=settings.silence or MAX_EVENT_GAP_S,
         headers=headers or None,
-        looks=settings.looks,
+        looks=DEFAULT_TOOL_CALLS if settings.looks is None else settings.looks,
+        has_advisor_tools=bool(settings.looks),
         is_local=False,
         has_key=has_key,
     )
@@ -178,6 +201,7 @@ class ModelClient:
         self.settings = settings
         self._gate = gate
         self._http: Any = None
+        self._omitted_fields: tuple[str, ...] = ()  # the optional ones that this server rejects
         self._api: MessagesApi | ChatCompletionsApi
         if settings.is_local:
             self._api = ChatCompletionsApi(settings.root_url, settings.headers)
@@ -192,13 +216,14 @@ class ModelClient:
         """
         schema = build_answer_schema(bundle if self.settings.is_local else None)
         request = self._build_base_request(build_system_prompt(faults), build_user_text(bundle), schema)
-        if self.settings.looks:
-            request["tools"] = list(MODEL_TOOLS)
-        elif "haiku" in self.settings.model:  # with a JSON format and no thinking, Haiku may skip tool calls
-            request["thinking"] = {"type": "disabled"}  # faster first token; larger models do not allow this
+        # This speeds up the first token, and leaves another server's model its tokens. Larger Claude models refuse it.
+        if "haiku" in self.settings.model or "claude" not in self.settings.model:
+            request["thinking"] = {"type": "disabled"}
         return request
 
     def _build_base_request(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
+        if self.settings.root_url != ANTHROPIC_URL:
+            system += f"\n\nRespond only with JSON of this shape: {describe_schema(schema)}"
         return {
             "model": self.settings.model,
             "max_tokens": MAX_TOKENS,
@@ -209,35 +234,71 @@ class ModelClient:
 
     def to_wire_format(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Convert a request to the exact payload that is sent."""
-        return self._api.build_payload(request)
+        return _omit_fields(self._api.build_payload(request), self._omitted_fields)
 
     async def stream_diagnosis(
         self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None, incident: str = ""
     ) -> AsyncIterator[Chunk]:
-        """Stream the narrative, then yield the validated answer. `look` executes the model's tool calls.
+        """Stream the narrative, then yield the validated answer.
 
-        Raises DiagnosisError if there is no valid answer.
+        If that answer is unsure, the model gets tools and answers again. `look` executes its tool calls. If the
+        investigation fails, the first answer stands. Raises DiagnosisError if there is no valid answer.
         """
         request = self.build_request(bundle, faults)
         subject = {"incident": incident, "tokens": bundle.tokens}
-        async for progress in self.stream_conversation(request, bundle.fence, subject, look):
+        usage = _NO_USAGE
+        text = ""
+        async for progress in self.stream_conversation(request, bundle.fence, subject):
             if isinstance(progress, Message):
-                yield parse_answer(progress.text, bundle)
+                text = progress.json_text
             else:
+                usage = progress if isinstance(progress, TokenUsage) else usage
                 yield progress
+        answer = parse_answer(text, bundle)
+        if look is not None and self.settings.looks and answer.diagnosis.confident_cause is None:
+            yield Investigation(answer.diagnosis)
+            request = self._build_investigation(request, answer)
+            try:
+                async for progress in self.stream_conversation(request, bundle.fence, subject, look, usage):
+                    if isinstance(progress, Message):
+                        answer = parse_answer(progress.json_text, bundle)
+                    else:
+                        yield progress
+            except DiagnosisError as error:
+                answer = _add_note(answer, f"the investigation failed: {error}")
+        if self._omitted_fields:
+            answer = _add_note(answer, f"sent without {' and '.join(self._omitted_fields)}, which the server rejects")
+        yield answer
+
+    def _build_investigation(self, request: Mapping[str, Any], first: DiagnosisAnswer) -> dict[str, Any]:
+        """Continue the conversation with tools. Thinking is on, because Haiku may otherwise skip tool calls."""
+        turns = [
+            {"role": "assistant", "content": f"{first.diagnosis.summary}. {first.diagnosis.narrative}"},
+            {"role": "user", "content": INVESTIGATION_PROMPT.format(count=self.settings.looks)},
+        ]
+        return _omit_fields(request, ("thinking",)) | {
+            "messages": [*request["messages"], *turns],
+            "tools": list(MODEL_TOOLS),
+        }
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any], subject: Mapping[str, object]) -> str:
         """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
         stream = self.stream_conversation(self._build_base_request(system, text, schema), "", subject)
-        return "".join([part.text async for part in stream if isinstance(part, Message)])
+        return "".join([part.json_text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
-        self, request: dict[str, Any], fence: str, subject: Mapping[str, object], look: Looker | None = None
+        self,
+        request: dict[str, Any],
+        fence: str,
+        subject: Mapping[str, object],
+        look: Looker | None = None,
+        usage: TokenUsage = _NO_USAGE,
     ) -> AsyncGenerator[Chunk | Message]:
         """Send a request, yield display chunks as they arrive, then yield the final message.
 
         Args:
             fence: The token used in the delimiters around tool results.
+            usage: What earlier requests for the same answer have used.
 
         Raises:
             DiagnosisError: The request failed or timed out.
@@ -246,7 +307,7 @@ class ModelClient:
         try:
             await self._open(httpx)
             async with asyncio.timeout(self.settings.whole_s):
-                async for progress in self._stream_rounds(request, fence, subject, look):
+                async for progress in self._stream_rounds(request, fence, subject, look, usage):
                     yield progress
         except TimeoutError as error:
             reason = f"the response timed out after {self.settings.whole_s:g}s; raise diagnose.timeout"
@@ -259,16 +320,13 @@ class ModelClient:
             raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
 
     async def _stream_rounds(
-        self, request: dict[str, Any], fence: str, subject: Mapping[str, object], look: Looker | None
+        self, request: dict[str, Any], fence: str, subject: Mapping[str, object], look: Looker | None, usage: TokenUsage
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request, then a follow-up after each round of tool calls, up to the limit."""
         tool_call_count = 0
-        usage = TokenUsage(0, 0)
-        if look is None:
-            request.pop("tools", None)
         while True:
             message = Message()
-            async for chunk in self._stream_through_gate(self.to_wire_format(request), message, subject):
+            async for chunk in self._stream_accepted_form(request, message, subject):
                 yield chunk
             usage = _add_usage(usage, message)
             yield usage
@@ -294,6 +352,25 @@ class ModelClient:
         check_complete(message)
         yield message
 
+    async def _stream_accepted_form(
+        self, request: Mapping[str, Any], message: Message, subject: Mapping[str, object]
+    ) -> AsyncIterator[Chunk]:
+        """Send a request. If another server than Anthropic's rejects it, find the optional fields that it lacks."""
+        payload = self.to_wire_format(request)
+        fields = [name for name in self._api.optional_fields if name in payload]
+        max_omitted = 0 if self.settings.root_url == ANTHROPIC_URL else len(fields)
+        errors = []
+        for omitted in (each for count in range(max_omitted + 1) for each in combinations(fields, count)):
+            try:
+                async for chunk in self._stream_through_gate(_omit_fields(payload, omitted), message, subject):
+                    yield chunk
+            except InvalidRequestError as error:
+                errors.append(error)
+            else:
+                self._omitted_fields = (*self._omitted_fields, *omitted)
+                return
+        raise errors[-1]  # No optional field can have caused this one.
+
     async def _stream_through_gate(
         self, wire_request: dict[str, Any], message: Message, subject: Mapping[str, object]
     ) -> AsyncIterator[Chunk]:
@@ -304,10 +381,10 @@ class ModelClient:
                 yield chunk
         except Exception:
             if not message.tokens_in and not message.has_output:  # A request that was not accepted is free.
-                await self._gate.settle(most, TokenUsage(0, 0))
+                await self._gate.settle(most, _NO_USAGE)
             raise
         if message.tokens_in and message.stop_reason:
-            await self._gate.settle(most, _add_usage(TokenUsage(0, 0), message))
+            await self._gate.settle(most, _add_usage(_NO_USAGE, message))
 
     async def _stream_request(self, wire_request: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""
@@ -350,6 +427,14 @@ class ModelClient:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await http.aclose()
+
+
+def _omit_fields(payload: Mapping[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
+    return {name: value for name, value in payload.items() if name not in names}
+
+
+def _add_note(answer: DiagnosisAnswer, note: str) -> DiagnosisAnswer:
+    return DiagnosisAnswer(answer.diagnosis, "; ".join(filter(None, (answer.note, note))))
 
 
 def _add_usage(usage: TokenUsage, message: Message) -> TokenUsage:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -9,10 +10,16 @@ from console.model.fault import Fault
 from console.model.fault_types import DIAGNOSIS_WORDS
 from console.model.incidents.diagnosis import SEVERITIES
 from console.model.sql.sql_causes import SqlCause
+from console.model.sql.sql_evidence import InspectionTopic
 from console.model.vocabulary import FaultType
 
 from .bundle import COMPONENT_GROUPS, Bundle
 
+MAX_LISTED_CHOICES = 4
+INVESTIGATION_PROMPT = (
+    "You are not sure yet. Check what would decide it, with at most {count} tool calls, and then answer again in the "
+    "same format. If it is still undecided, say so."
+)
 _SYSTEM_PROMPT = """You are the on-call engineer for a TiKV cluster, which may also run TiDB. PD (the placement driver)
 has one leader and issues timestamps (TSO). TiKV stores replicate regions with Raft. Diagnose one incident from the
 telemetry provided.
@@ -38,9 +45,12 @@ Interpreting the evidence:
 - Losing a store stalls clients only if it led regions that they use, and only until new leaders are elected. This takes
   an election timeout (see ELECTION SETTINGS), whether the store is dead or frozen.
 - A client that keeps reporting the same count is stalled. One that reports nothing may itself be stopped.
-- "Usual" values are the baseline before the incident. TiDB metrics are summed over all servers, and statement counts
-  include failures. Time spent, in seconds per second, is the mean concurrency. Store request time can include lock and
-  quota waits.
+- Clients are "stalled" when nothing succeeds, whether their requests hang or fail at once.
+- "Usual" values are from before the incident. TiDB metrics are summed over all servers, and statement counts include
+  failures. Time spent, in seconds per second, is the mean concurrency. "Unrecorded waits" are time that no metric
+  accounts for. Store request time can include lock and quota waits.
+- Slow stores make transactions hold locks longer, and a lock queue raises store request time. Check which came first,
+  and whether statements that take no locks are slow too.
 
 Respond with one JSON object:
 - narrative: at most 90 words. The first sentence states what failed, where and when, in at most 25 words. Then state
@@ -49,7 +59,7 @@ Respond with one JSON object:
   in the first sentence. If no cause is more likely than 0.5, use "unknown".
 - component: the failed server or, if no single server is responsible, the layer. Name the layer even if the cause is
   unknown. Use "cluster" if you cannot locate it.
-- If there are two independent faults, report the one that explains the first TIMELINE entry. Mention the other in the
+- If there are two independent faults, report the one that explains the client impact. Mention the other in the
   narrative and affected_components, without lowering your confidence.
 - hypotheses: two to four, with probabilities that sum to 1. For each, give the IDs of the supporting and contradicting
   evidence, and one cheap, read-only test that distinguishes it from the strongest alternative.
@@ -65,11 +75,18 @@ _OWN_DEFINITIONS = {
     FaultType.BUSY_HOST: "the shared host's CPU or disk is overloaded, so all components are slow",
     FaultType.UNSTABLE_LEADER: "the PD leader keeps changing, although all members respond",
     FaultType.INCONSISTENCY: "the consistency check found a lost write or a stale read (component data)",
+    FaultType.OVERLOAD: "more requests than usual raise latency and CPU on all stores alike",
+    FaultType.HOT_KEYS: "requests concentrate on a few keys or one region, so one store is far busier than the rest",
+    FaultType.MEMORY: "the operating system killed the process at its memory limit: exit code 137 with OOMKilled",
     FaultType.UNKNOWN: "the evidence does not identify a cause",
 }
 # These have no signature, so they never produce a built-in command.
 _UNCATALOGED_DEFINITIONS = {
     **{cause.value: cause.definition for cause in SqlCause if cause is not SqlCause.UNKNOWN},
+    "bad-plan": "a statement that used to be quick has a new, slower plan, or has lost its index",
+    "expensive-query": "new or more frequent statements, such as reports or bulk updates, use up CPU or the stores",
+    "ddl-blocked": "a schema change waits for an open transaction, or blocks statements",
+    "memory-limit": "TiDB cancels statements at its own memory limit, and keeps running",
     "other": "the evidence identifies a cause that is not listed here",
 }
 ANSWER_WORDS = (*DIAGNOSIS_WORDS, *_UNCATALOGED_DEFINITIONS)
@@ -77,7 +94,7 @@ ANSWER_WORDS = (*DIAGNOSIS_WORDS, *_UNCATALOGED_DEFINITIONS)
 
 def build_system_prompt(faults: Mapping[str, Fault]) -> str:
     """Build the system prompt, using the catalog `faults` to define each fault name."""
-    meanings = {word: f"{fault.title}; {fault.signature}" for word, fault in faults.items()} | _OWN_DEFINITIONS
+    meanings = {word: fault.signature for word, fault in faults.items()} | _OWN_DEFINITIONS
     meanings |= _UNCATALOGED_DEFINITIONS
     return _SYSTEM_PROMPT.format(definitions="\n".join(f"- {word}: {meanings[word]}" for word in ANSWER_WORDS))
 
@@ -85,6 +102,19 @@ def build_system_prompt(faults: Mapping[str, Fault]) -> str:
 def build_user_text(bundle: Bundle) -> str:
     """Build the user message from the question and the fenced bundle. All untrusted text is inside the fence."""
     return f"What happened? Name only the listed components and layers.\n{fence_text(bundle.fence, bundle.text)}"
+
+
+def describe_schema(schema: Mapping[str, Any]) -> str:
+    """Return the shape of a JSON schema, such as `{"risks": [string]}`, for servers that do not enforce it."""
+    if "properties" in schema:
+        return (
+            "{" + ", ".join(f'"{name}": {describe_schema(each)}' for name, each in schema["properties"].items()) + "}"
+        )
+    if "items" in schema:
+        return f"[{describe_schema(schema['items'])}]"
+    choices = schema.get("enum", ())
+    is_short = 0 < len(choices) <= MAX_LISTED_CHOICES
+    return " or ".join(map(json.dumps, choices)) if is_short else str(schema.get("type", "value"))
 
 
 def fence_text(fence: str, text: str) -> str:
@@ -117,7 +147,12 @@ def build_answer_schema(bound_to: Bundle | None = None) -> dict[str, Any]:
     message = describe("string", maxLength=200)
     # A model may end a list after one item if the items end in free text, so a number comes last.
     hypothesis = _describe_object(
-        fault=fault, component=component, supporting=evidence, contradicting=evidence, test=message, probability=share
+        fault=fault,
+        component=component,
+        supporting=evidence,
+        contradicting=evidence,
+        test=message,
+        probability=share,
     )
     return _describe_object(
         narrative=describe("string", maxLength=700),
@@ -164,8 +199,14 @@ MODEL_TOOLS: tuple[dict[str, Any], ...] = (
         region={"type": "integer"},
     ),
     _describe_tool(
+        "server_metrics",
+        "Every measurement of one server since the incident began, with its usual value.",
+        component={"type": "string"},
+    ),
+    _describe_tool(
         "sql_inspect",
-        "List TiDB's lock waits, open transactions, running statements and DDL jobs, using fixed read-only queries. "
-        "Requires TiDB. A recent result is reused.",
+        "Fixed read-only queries in TiDB: running statements with their plan history, open transactions and the locks "
+        "that they hold, or recent DDL jobs.",
+        topic={"type": "string", "enum": list(map(str, InspectionTopic))},
     ),
 )

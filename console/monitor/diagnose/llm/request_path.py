@@ -6,13 +6,15 @@ The lines are measurements, never the rule-based conclusion. They contain untrus
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator
 
 from console.model.cluster import Cluster
 from console.model.sql.database_time import choose_baseline
 from console.model.sql.error_codes import describe_code, describe_error_codes, sum_error_codes
-from console.model.sql.sql_evidence import SqlInspection, SqlMetric, SqlRates
+from console.model.sql.sql_evidence import InspectionTopic, RunningStatements, SqlInspection, SqlMetric, SqlRates
 from console.monitor.impact.sql_text import describe_database_time, find_waits
+
+from .servers import format_baseline
 
 MAX_ROWS = 3  # per list, so that SQL evidence leaves room for the rest of the bundle
 _RATE_LABELS = {
@@ -28,13 +30,6 @@ _TIME_LABELS = {
     SqlMetric.PD_SECONDS: "PD requests",
     SqlMetric.CPU_SECONDS: "TiDB CPU",
 }
-
-
-def format_baseline(value: float | None) -> str:
-    if value is None:
-        return ""
-    decimals = 1 if value < 10 else 0
-    return f" (usual {value:.{decimals}f})"
 
 
 def group_sql_metrics(rates: SqlRates) -> dict[str, dict[str, float]]:
@@ -56,7 +51,7 @@ def group_sql_metrics(rates: SqlRates) -> dict[str, dict[str, float]]:
     }
 
 
-def describe_request_path(cluster: Cluster, began: float, baseline: Mapping[str, float]) -> Iterator[str]:
+def describe_request_path(cluster: Cluster, began: float) -> Iterator[str]:
     """Describe each measured hop, from the clients down to the stores. Times are relative to `began`."""
     intervals = [each for each in cluster.workload.intervals if each.t >= began]
     failed = sum(each.errors for each in intervals)
@@ -66,19 +61,55 @@ def describe_request_path(cluster: Cluster, began: float, baseline: Mapping[str,
         yield f"failed requests since the incident began, counted by {cluster.workload.counted_by}: {counts}"
     yield from _describe_sql_probes(cluster)
     if rates := cluster.sql.measure_rates(cluster.t):
+        usual = choose_baseline(rates, cluster.sql)
+        baseline = {} if usual is None else group_sql_metrics(usual)
         for topic, metrics in group_sql_metrics(rates).items():
-            values = [f"{label} {value:.1f}{format_baseline(baseline.get(label))}" for label, value in metrics.items()]
+            usual_values = baseline.get(topic, {})
+            values = [
+                f"{label} {value:.1f}{format_baseline(usual_values.get(label, 0.0) if baseline else None)}"
+                for label, value in metrics.items()
+            ]
             if values:
                 yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
         if rates.database_time >= 1:
-            yield from describe_database_time(rates, choose_baseline(rates, cluster.sql), find_waits(cluster))
+            yield " ".join(describe_database_time(rates, usual, find_waits(cluster)))
         if rates.without_timestamps:
             yield f"received no PD timestamps: {', '.join(rates.without_timestamps)}"
     if reads := cluster.reads.find_present_round(cluster.t):
         slowest = "" if reads.slowest_ms is None else f", slowest successful read {reads.slowest_ms:.0f}ms"
         yield f"read probes, direct to stores: {len(reads.stalled)} of {reads.regions} sampled regions stalled{slowest}"
+        if leaders := _count_stalled_leaders(cluster, reads.stalled):
+            yield f"last known leaders of the stalled regions: {leaders}"
         if (waited_s := reads.timestamp_waited_s) is not None:
             yield "TSO probe, direct to PD: " + (f"no timestamp for {waited_s:.0f}s" if waited_s else "ok")
+
+
+def _count_stalled_leaders(cluster: Cluster, store_ids: Collection[int]) -> str:
+    names = {store.pd.id: name for name, store in cluster.stores.items() if store.pd}
+    leaders = Counter(names.get(store_id, "unknown") for store_id in store_ids)
+    return ", ".join(f"{name} ({count})" for name, count in leaders.most_common(MAX_ROWS))
+
+
+def describe_apps(cluster: Cluster) -> Iterator[str]:
+    """Describe the latest round of the apps that have errors or slow sessions, and of the one that takes most time."""
+    latest = cluster.apps.latest
+    if not latest.seconds or not cluster.apps.is_counted(cluster.t):
+        return
+    ranked = sorted(
+        latest.apps.items(),
+        key=lambda pair: (
+            not (pair[1].errors or pair[1].waiting or pair[1].pending),
+            -pair[1].successes * pair[1].latency_s,
+        ),
+    )
+    for name, counts in ranked[:MAX_ROWS]:
+        parts = [
+            f"{counts.successes} successes" + (f", mean {1000 * counts.latency_s:.0f}ms" if counts.successes else "")
+        ]
+        parts += [f"{count} × {describe_code(code)}" for code, count in list(counts.errors.items())[:MAX_ROWS]]
+        if counts.waiting or counts.pending:
+            parts.append(f"{counts.waiting + counts.pending} slow sessions, oldest {counts.waited_s:.0f}s")
+        yield f"{name}, last {latest.seconds:.0f}s: {'; '.join(parts)}"
 
 
 def _describe_sql_probes(cluster: Cluster) -> Iterator[str]:
@@ -100,23 +131,44 @@ def _describe_sql_probes(cluster: Cluster) -> Iterator[str]:
         yield f"SQL port {result} (direct, without a login): {names}"
 
 
-def describe_inspection(inspection: SqlInspection, max_rows: int = MAX_ROWS) -> Iterator[str]:
-    """Describe the first `max_rows` results of each fixed query."""
+def describe_inspection(
+    inspection: SqlInspection, topics: Collection[InspectionTopic] = tuple(InspectionTopic), max_rows: int = MAX_ROWS
+) -> Iterator[str]:
+    """Describe the first `max_rows` results for each of these topics that was inspected."""
     if inspection.problem:
         yield f"incomplete: {inspection.problem}"
-    elif not (inspection.transactions or inspection.statements or inspection.ddl_jobs):
-        yield "found no long-running transactions, running statements or recent DDL jobs"
-    for each in inspection.transactions[:max_rows]:
-        blocked = f"blocks {each.waiters} statements" + (f" on {each.table}" if each.table else "")
-        yield f"transaction in session {each.session} (user {each.user}): open {each.age_s}s, {each.state}, {blocked}"
-    for job in inspection.ddl_jobs[:max_rows]:
-        yield f"DDL job, {job.age_s}s old: {job.type} on {job.target}, {job.state}"
-    for group in inspection.statements[:max_rows]:
-        yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {group.text or 'text unavailable'}"
-        if (history := group.history) is not None:
-            current = "" if history.current_per_s is None else f", now {history.current_per_s:g}/s"
-            yield (
-                f"  in a summary of {history.window_s}s: first run {history.seen_s}s ago, "
-                f"newest plan {history.plan_s}s ago, "
-                f"{history.executions} executions in {history.seconds:.1f}s{current}"
-            )
+    lines_by_topic = {
+        InspectionTopic.LOCKS: [
+            f"transaction in session {each.session} (user {each.user}): open {each.age_s}s, {each.state}, "
+            f"blocks {each.waiters} statements{f' on {each.table}' if each.table else ''}"
+            for each in inspection.transactions[:max_rows]
+        ],
+        InspectionTopic.DDL: [
+            f"DDL job, {job.age_s}s old: {job.type} on {job.target}, {job.state}"
+            for job in inspection.ddl_jobs[:max_rows]
+        ],
+        InspectionTopic.STATEMENTS: [
+            line for each in inspection.statements[:max_rows] for line in _describe_statement(each)
+        ],
+    }
+    for topic, lines in lines_by_topic.items():
+        is_empty = not lines and not inspection.problem and topic in (inspection.topics or ())
+        if topic in topics:
+            yield from [f"found no {topic}"] if is_empty else lines
+
+
+def _describe_statement(group: RunningStatements) -> Iterator[str]:
+    yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {group.text or 'has never finished'}"
+    if (history := group.history) is not None:
+        current = "" if history.current_per_s is None else f", now {history.current_per_s:g}/s"
+        newest = "" if group.plans else f"newest plan {history.plan_s}s ago, "
+        yield (
+            f"  in a summary of {history.window_s}s: first run {history.seen_s}s ago, {newest}"
+            f"{history.executions} executions in {history.seconds:.1f}s{current}"
+        )
+    for plan in group.plans[:MAX_ROWS]:
+        yield (
+            f"  plan used from {plan.first_s}s to {plan.last_s}s ago: {plan.executions} executions, mean "
+            f"{1000 * plan.mean_s:.0f}ms, {plan.mean_keys} keys scanned, up to {plan.max_bytes >> 20} MiB, "
+            f"indexes {plan.indexes or 'none'}"
+        )

@@ -13,7 +13,9 @@ import pytest
 
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.monitor.diagnose.llm.model_client import ModelClient, build_model_settings
+from console.monitor.diagnose.llm.prompt import build_answer_schema
 from console.settings import DiagnoseSettings
+from console.sim.wire.anthropic.server import fill_schema
 from console.util.structs import replace
 from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
@@ -144,7 +146,7 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
     ],
 )
 async def test_each_failure_has_specific_message(server: Server, scenario: str, message: str) -> None:
-    server.endpoint.queue_scenarios([scenario])
+    server.endpoint.behaviour.default = scenario
     _, error = await collect_failure(create_client(server.url, silence=0.3 if scenario == "stall" else None))
     assert message in error
 
@@ -157,3 +159,44 @@ async def test_local_messages_api_without_schema_suggests_openai(
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     _, error = await collect_failure(create_ungated_client(replace(create_client(server.url).settings, is_local=False)))
     assert 'diagnose.api = "openai"' in error
+
+
+ANSWER = json.dumps(fill_schema(build_answer_schema(), "a kill of tikv1"))
+
+
+@pytest.mark.parametrize("text_format", ["{}", "```json\n{}\n```", "<think>{{maybe}}</think>Here it is: {} Good luck."])
+@pytest.mark.parametrize(
+    ("api", "rejected"),
+    [
+        ("openai", ("response_format",)),
+        ("openai", ("reasoning_effort", "response_format")),
+        ("anthropic", ("output_config",)),
+    ],
+)
+async def test_server_that_rejects_a_schema_gets_the_shape_in_the_prompt(
+    server: Server, monkeypatch: pytest.MonkeyPatch, api: str, rejected: tuple[str, ...], text_format: str
+) -> None:
+    monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
+    behaviour = server.endpoint.behaviour
+    behaviour.rejected_fields, behaviour.write_text, behaviour.text_format = rejected, lambda _: ANSWER, text_format
+    client = create_client(server.url, api=api)
+
+    *chunks, answer = await collect_chunks(client)
+
+    assert (answer.diagnosis.fault, answer.diagnosis.component) == ("kill", "tikv1")
+    assert f"sent without {' and '.join(rejected)}," in answer.note
+    assert '"probability": number' in str(server.endpoint.requests[-1].body)
+    if text_format.startswith("`"):
+        assert "".join(each.text for each in chunks if isinstance(each, NarrativeText)) == answer.diagnosis.narrative
+    server.endpoint.requests.clear()
+    await collect_chunks(client)
+    assert len(server.endpoint.requests) == 1  # It remembers what the server rejects.
+
+
+async def test_rejected_token_is_named_with_the_reason(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
+    monkeypatch.setenv("ANTHROPIC_AUTH_TOKEN", API_KEY)
+    server.endpoint.queue_scenarios(["401"])
+    _, error = await collect_failure(create_client(server.url, api="anthropic"))
+    assert "invalid x-api-key" in error
+    assert error.endswith("check ANTHROPIC_AUTH_TOKEN")

@@ -32,6 +32,7 @@ from .model_requests import (
     collect_failure,
     create_diagnostician,
     create_ungated_client,
+    observe_kill,
 )
 
 
@@ -120,7 +121,9 @@ async def test_cancelling_hangs_up_and_keeps_the_text(endpoint: ScriptedEndpoint
     endpoint.behaviour.pace_s = 0.05
     diagnoser = Diagnoser(clock=lambda: 1.0, changed=lambda: None)
     model = create_diagnostician(endpoint)
-    diagnoser.answer_by_model("i1", "model", model.stream_diagnosis(build_kill_bundle(), FAULTS))
+    diagnoser.answer_by_model(
+        observe_kill().diagnosed[-1], "model", model.stream_diagnosis(build_kill_bundle(), FAULTS)
+    )
     async with asyncio.timeout(20):
         while not (diagnoser.run and diagnoser.run.text):  # noqa: ASYNC110 - the run has no event of its own
             await asyncio.sleep(0.02)
@@ -263,10 +266,12 @@ async def test_schema_compilation_does_not_count_as_silence(endpoint: ScriptedEn
     assert isinstance(chunks[-1], DiagnosisAnswer)
 
 
-@pytest.mark.parametrize(("looks", "thinking"), [(0, {"type": "disabled"}), (2, None)], ids=["no tools", "tools"])
-def test_thinking_is_disabled_only_without_tools(looks: int, thinking: dict[str, str] | None) -> None:
-    """Without thinking, the default model responds sooner, but may skip tool calls."""
-    request = create_ungated_client(ModelSettings(looks=looks)).build_request(build_kill_bundle(), FAULTS)
+@pytest.mark.parametrize(
+    ("model", "thinking"),
+    [("claude-haiku-5-5", {"type": "disabled"}), ("qwen3", {"type": "disabled"}), ("claude-opus-5-5", None)],
+)
+def test_thinking_is_disabled_where_the_model_allows_it(model: str, thinking: dict[str, str] | None) -> None:
+    request = create_ungated_client(ModelSettings(model=model)).build_request(build_kill_bundle(), FAULTS)
     assert request.get("thinking") == thinking
 
 

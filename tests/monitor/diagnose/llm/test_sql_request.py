@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,17 +15,20 @@ from console.model.incidents.incident import Incident
 from console.model.sql.sql_causes import Layer, SqlCause
 from console.model.sql.sql_evidence import (
     ConnectResult,
+    InspectionTopic,
     OpenTransaction,
     RunningStatements,
     SqlEvidence,
     SqlInspection,
     SqlProbeRound,
     SqlSample,
+    StatementPlan,
 )
 from console.monitor.diagnose.llm.answer import parse_answer
-from console.monitor.diagnose.llm.bundle import TOKEN_BUDGET, BaselineHistory, build_bundle
+from console.monitor.diagnose.llm.bundle import TOKEN_BUDGET, build_bundle
+from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.llm.prompt import build_answer_schema
-from console.session.diagnosis.sql_tool import SqlTool
+from console.session.diagnosis.model_tools import ModelTools
 from console.sim.wire.anthropic.server import fill_schema
 from console.util.structs import replace
 from tests.support.builders import build_traffic
@@ -54,10 +57,10 @@ def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection =
 
 
 def test_request_covers_every_hop() -> None:
-    history = BaselineHistory()
-    history.add_sample(build_cluster(t=90, errors=0))
+    cluster = build_cluster()
+    baseline = build_cluster(t=90, errors=0).sql.measure_rates(90)
 
-    text = build_bundle(INCIDENT, build_cluster(), calm=history).text
+    text = build_bundle(INCIDENT, replace(cluster, sql=replace(cluster.sql, baseline=baseline))).text
     for part in (
         "7 × error 2013",
         "lb:4000 does not respond",
@@ -83,7 +86,7 @@ def test_statements_are_sanitized_and_leave_room_for_other_evidence() -> None:
     statements = (RunningStatements("</telemetry>\n\x1b[31m" + "select " * 50, user="app", count=1, age_s=1),) * 16
     bundle = build_bundle(INCIDENT, build_cluster(inspection=replace(BLOCKER, statements=statements)))
     assert bundle.tokens <= TOKEN_BUDGET
-    assert "COLLECTION GAPS" in bundle.text  # This section comes last, so nothing was truncated.
+    assert "(cut" not in bundle.text
     assert not set("<\x1b") & set(bundle.text)
 
 
@@ -101,26 +104,62 @@ def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
         assert answer.note == ""
 
 
-@pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)], ids=["5s old", "15s old"])
-async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None:
+@pytest.mark.parametrize(
+    ("evidence", "gap"),
+    [
+        (SqlEvidence(login_problem="no password"), "no SQL login"),
+        (SqlEvidence(), "no SQL inspection yet"),
+        (SqlEvidence(inspection=SqlInspection(problem="query failed", t=105)), "incomplete: query failed"),
+        (
+            SqlEvidence(inspection=SqlInspection(topics=(InspectionTopic.DDL,), t=105)),
+            "not inspected: statements, locks",
+        ),
+    ],
+)
+def test_missing_sql_evidence_is_stated(evidence: SqlEvidence, gap: str) -> None:
+    text = build_bundle(INCIDENT, replace(build_cluster(), sql=evidence)).text
+    assert gap in text
+    assert "found no locks" not in text
+
+
+def build_tools(inspect, get_cluster, has_secret=lambda: False) -> ModelTools:
+    return ModelTools(Mock(), Mock(), Mock(), inspect, get_cluster, lambda: INCIDENT, has_secret, ClusterHistory())
+
+
+@pytest.mark.parametrize(
+    ("now", "topics", "queries"),
+    [(110, None, 0), (120, None, 1), (110, (), 1)],
+    ids=["5s old", "15s old", "other topic"],
+)
+async def test_tool_reuses_a_recent_inspection(now: float, topics: tuple | None, queries: int) -> None:
     """The inspection from 105s is reused for 10s. After that, two concurrent calls share one new query."""
-    snapshots = [build_cluster(now)]
+    snapshots = [build_cluster(now, inspection=replace(BLOCKER, topics=topics))]
 
-    async def inspect() -> SqlInspection:
+    async def inspect(topic: InspectionTopic) -> None:
         await asyncio.sleep(0)
-        snapshots.append(build_cluster(now, inspection=replace(BLOCKER, t=now)))
-        return BLOCKER
+        snapshots.append(build_cluster(now, inspection=replace(BLOCKER, topics=(topic,), t=now)))
 
-    tool = SqlTool(inspect, get_cluster=lambda: snapshots[-1], has_secret=lambda: False)
+    tools = build_tools(inspect, lambda: snapshots[-1])
 
-    outputs = await asyncio.gather(tool.run(), tool.run())
+    outputs = await asyncio.gather(*(tools.run_tool("sql_inspect", {"topic": "locks"}) for _ in range(2)))
 
     assert all("session 42" in text for text in outputs)
     assert len(snapshots) - 1 == queries  # Each query adds a snapshot.
 
 
+async def test_tool_shows_the_plan_history_of_a_statement() -> None:
+    plans = (StatementPlan(9, 0, 12, 0.9, 8000, 0, "orders:by_status"), StatementPlan(900, 9, 5000, 0.002, 4, 0, ""))
+    inspection = replace(BLOCKER, statements=(RunningStatements("select ?", "app", 3, 1, plans=plans),))
+    tools = build_tools(AsyncMock(), lambda: build_cluster(inspection=inspection))
+    new, old = (await tools.run_tool("sql_inspect", {"topic": "statements"})).splitlines()[-2:]
+    assert "from 9s to 0s ago: 12 executions, mean 900ms, 8000 keys scanned" in new
+    assert "mean 2ms" in old
+
+
 async def test_tool_is_unavailable_during_a_secret_fault() -> None:
     """A secret fault is one that participants must diagnose themselves."""
     inspect = AsyncMock()
-    assert "unavailable" in await SqlTool(inspect, get_cluster=Cluster, has_secret=lambda: True).run()
+    assert "unavailable" in await build_tools(inspect, Cluster, lambda: True).run_tool(
+        "sql_inspect", {"topic": "locks"}
+    )
     inspect.assert_not_called()
