@@ -5,6 +5,7 @@ from __future__ import annotations
 from pkgutil import resolve_name
 
 import click
+from msgspec import to_builtins
 
 from console.cli.common import CommandError, emit_json, print_table
 from console.cli.output.help_text import CommandGroup
@@ -54,7 +55,7 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
 def _to_data(signature: Signature) -> dict[str, object]:
     fields = ("prior", "weights", "expected_within_s", "proven_by", "contradicted_by", "healthy", "min_duration_s")
-    return {name: getattr(signature, name) for name in fields}
+    return {name: getattr(signature, name) for name in fields} | {"lookalikes": to_builtins(signature.lookalikes)}
 
 
 def _format_weights(signature: Signature, clue: str) -> str:

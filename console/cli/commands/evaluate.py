@@ -256,11 +256,16 @@ def _load_record(path: Path) -> tuple[FlightRecord, record_score.RecordExpectati
 
 
 def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.session.replay.json_report import build_report
+    from console.reports.incident_report import replay_observations
+    from console.session.replay.json_report import list_incidents
+    from console.sim.evaluate.shown_causes import WatchedPipeline
 
     record, expectation = _load_record(path)
-    incidents = build_report(record, blind=blind)["incidents"]
-    return record_score.score_record(path.name, record.duration, expectation, incidents)
+    pipeline = WatchedPipeline(blind=blind, sparse=record.sparse)
+    for _ in replay_observations(record, pipeline):
+        pass
+    incidents = list_incidents(pipeline)
+    return record_score.score_record(path.name, record.duration, expectation, incidents, pipeline.list_shown())
 
 
 def _score_model(places: tuple[Path, ...], client: ModelClient, name: str, blind: bool) -> ModelScore:

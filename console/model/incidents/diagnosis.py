@@ -75,6 +75,13 @@ class Hypothesis(Struct, frozen=True):
     against: tuple[str, ...] = ()
     test: str = ""  # an observation that would distinguish it from the competing hypothesis
     locations: tuple[str, ...] = ()  # for a quorum loss after several failures, what failed, oldest first
+    lookalike: str = ""  # a fault that the evidence fits too, and does not rule out yet
+    either_confidence: float = 0.0  # with a lookalike, the confidence that one of the two is the cause
+
+    @property
+    def symptom_confidence(self) -> float:
+        """The confidence that the component has this fault, or one that looks the same."""
+        return max(self.confidence, self.either_confidence)
 
     def to_data(self) -> dict[str, object]:
         return {

@@ -193,7 +193,9 @@ def _add_port_evidence(evidence: Evidence, incident: Incident, cluster: Cluster)
     has_failed_directly = Symptom.HANGS in evidence.clues or cluster.get_probe(name, "direct").lost
     if Symptom.SILENT in evidence.clues and (has_failed_directly or not can_probe_directly):
         evidence.add_clue(Clue.SILENT_ITSELF)
-    if Clue.ALIVE_BUT_REFUSED in evidence.clues and evaluate_component(cluster, name, evidence.role).doubt is None:
+    # Its recovery removes the doubt too, but does not show that anyone else had lost it.
+    is_refusing = Clue.ALIVE_BUT_REFUSED in evidence.clues and incident.cause_ended is None
+    if is_refusing and evaluate_component(cluster, name, evidence.role).doubt is None:
         instance = cluster.instances[name]
         closed_at = min(each.onset for each in list_findings(incident, name) if each.symptom in STARTING_SYMPTOMS)
         if closed_at > max(instance.since, instance.started_at or 0.0) + MOMENT_S:

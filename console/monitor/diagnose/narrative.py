@@ -30,7 +30,7 @@ from .election_text import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .response_text import MAX_NAMED, describe_response, was_pd_leader
 from .severity import MIN_CERTAIN_CONFIDENCE, evaluate_severity
-from .signatures import Signature, load_signatures
+from .signatures import AMBIGUOUS, Signature, load_signatures
 
 MIN_CAUSE_CONFIDENCE = 0.5  # below this, a hypothesis is more likely wrong than right
 MAX_REASONS = 2  # sentences of evidence
@@ -111,10 +111,14 @@ def diagnose(
     # The text covers every affected component, but may quote the evidence of only one.
     quoted_names = _choose_explained(best, affected_names, incident, cluster)
     clues = read_findings(incident, cluster, quoted_names[0]).clues
+    if best.lookalike:
+        clues[AMBIGUOUS] = ""
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
     shown_fault = FaultType.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
     signature = _choose_signature(shown_fault, clues, affected_names, cluster)
-    is_cause_unknown = shown_fault == FaultType.UNKNOWN or signature.lookalike is not None
+    if not best.lookalike:  # The text below depends only on the lookalikes that remain.
+        signature = replace(signature, lookalikes=())
+    is_cause_unknown = shown_fault == FaultType.UNKNOWN or bool(best.lookalike)
     if best.locations:
         action = f"Bring back {best.locations[-1]} first. It failed last, so it has the least to catch up."
         signature = replace(signature, action=action.replace("{", "{{").replace("}", "}}"))
@@ -208,12 +212,12 @@ def _write_headline(
 ) -> str:
     if incident.cause_ended is not None:
         headline = signature.after.format(**placeholders)
-    elif incident.domain is not None and shown_fault == FaultType.KILL and signature.lookalike is None:
+    elif incident.domain is not None and shown_fault == FaultType.KILL and not signature.lookalikes:
         headline = f"{placeholders['c']} is down: its servers exited abruptly {placeholders['age']} ago."
     else:
         headline = signature.during.format(**placeholders)
 
-    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN or signature.lookalike is not None:
+    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN or signature.lookalikes:
         return headline
     if signature.during.startswith("{"):  # a name keeps its case
         return f"Most likely {headline}"
@@ -228,7 +232,7 @@ def _list_commands(signature: Signature, names: list[str], cluster: Cluster) -> 
 
 
 def _name_cause(signature: Signature, confidence: float) -> str:
-    if signature.fault == FaultType.UNKNOWN or signature.lookalike is not None:
+    if signature.fault == FaultType.UNKNOWN or signature.lookalikes:
         return "Unknown."
     fault_name = signature.noun.removeprefix("a ").removeprefix("an ")
     return f"{fault_name[0].upper()}{fault_name[1:]} ({format_confidence(confidence)})."
@@ -352,7 +356,7 @@ def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, 
         return True
     if finding.symptom is Symptom.CRASHED and is_first_component and "{crash_log}" in headline_signature.during:
         return True
-    return is_silent_end(finding) and headline_signature.lookalike is not None
+    return is_silent_end(finding) and bool(headline_signature.lookalikes)
 
 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:

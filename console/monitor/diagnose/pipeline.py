@@ -23,9 +23,10 @@ from console.monitor.impact.attribution import FaultSpan, is_settled, summarize_
 from console.monitor.impact.measurement import ImpactLog, affects_clients, is_workload_replaced
 from console.util.structs import replace
 
+from .confidence import may_replace
 from .narrative import diagnose
 from .quorum_loss import has_outlasted_quorum_loss, lead_with_quorum_loss
-from .rules import MAX_UNVERIFIED_CONFIDENCE, SURE_CONFIDENCE, rank_hypotheses
+from .rules import rank_hypotheses
 from .sql.diagnosis import apply_explanation, choose_explanation
 
 
@@ -233,9 +234,8 @@ class DiagnosisPipeline:
         """Rank an incident's hypotheses again, or keep the previous ranking.
 
         The cluster's later state may reflect unrelated faults. An inferred diagnosis is therefore kept if its cause has
-        ended and there is no new evidence. It is also kept if it had high confidence, and the new ranking names another
-        cause or no longer has high confidence. Once another fault overlaps it, only a better diagnosis replaces it.
-        A quorum loss remains the diagnosis after quorum is back, unless this failure has outlasted it.
+        ended and there is no new evidence. Otherwise `may_replace` decides. A quorum loss remains the diagnosis after
+        quorum is back, unless this failure has outlasted it.
         """
         if previous_result is not None and any(each.locations for each in previous_result.diagnosis.hypotheses):
             roles = (Role.STORE, ROLE_BY_FAMILY.get(previous_result.diagnosis.component, Role.STORE))
@@ -256,21 +256,10 @@ class DiagnosisPipeline:
         if is_over and _list_evidence(incident) == _list_evidence(previous_result.incident):
             return before.hypotheses
 
-        hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
-        best = hypotheses[0]
-        was_unverified = before.fault == FaultType.PARTITION and before.confidence <= MAX_UNVERIFIED_CONFIDENCE
-        if was_unverified and incident.cause_ended is not None and best.fault == before.fault:
-            return before.hypotheses  # Its recovery does not show that anyone else had lost it.
-        has_other_cause = (best.fault, best.component) != (before.fault, before.component)
-        if not has_other_cause and best.confidence == MAX_UNVERIFIED_CONFIDENCE < before.confidence:
-            return before.hypotheses  # A later missed probe does not undo what has been established.
-        is_weaker = has_other_cause or best.confidence < SURE_CONFIDENCE
-        if before.confidence >= SURE_CONFIDENCE and is_weaker:
-            return before.hypotheses
-        is_worse = best.fault == FaultType.UNKNOWN or best.confidence < before.confidence
-        if before.fault != FaultType.UNKNOWN and is_worse and self._has_later_overlap(incident):
-            return before.hypotheses
-        return hypotheses
+        hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind, stated=before.confident_cause)
+        shown = Hypothesis(before.fault, before.component, before.confidence)
+        is_replaced = may_replace(shown, hypotheses[0], is_overlapped=self._has_later_overlap(incident))
+        return hypotheses if is_replaced else before.hypotheses
 
     def _has_later_overlap(self, incident: Incident) -> bool:
         ended = math.inf if incident.ended is None else incident.ended

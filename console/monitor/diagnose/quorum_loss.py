@@ -49,7 +49,7 @@ def lead_with_quorum_loss(
         quorum_loss = Hypothesis(
             FaultType.QUORUM_LOSS,
             role.traits.family,
-            max(best.confidence, MIN_CERTAIN_CONFIDENCE),  # It is observed, even if its cause is uncertain.
+            max(best.symptom_confidence, MIN_CERTAIN_CONFIDENCE),  # It is observed, even if its cause is uncertain.
             supporting=(f"{len(down)} of {len(voters)} are down", *best.supporting),
             test=load_signatures()[FaultType.QUORUM_LOSS].confirm,
             locations=tuple(dict.fromkeys(map(_name_location, (*failures, incident)))) if failures else (),

@@ -21,7 +21,7 @@ from console.monitor.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.tikv.names import find_role
 from console.util.structs import replace
 
-from .confidence import is_established
+from .confidence import find_lookalike, is_established
 from .evidence import (
     UNKNOWN_COMPONENT,
     Evidence,
@@ -32,11 +32,10 @@ from .evidence import (
     may_be_contention,
     read_findings,
 )
-from .signatures import Clue, Signature, load_signatures
+from .signatures import AMBIGUOUS, Clue, Signature, load_signatures
 
 MIN_DOUBT = 0.001  # minimum distance of a confidence from 0 and 1
 MAX_PROBABILITY = 0.99
-SURE_CONFIDENCE = 0.9  # a diagnosis with this confidence is not replaced by a weaker one
 MAX_UNSETTLED = 0.85
 MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
 MAX_UNVERIFIED_CONFIDENCE = 0.55  # enough to name a cause, but only as "most likely"
@@ -128,35 +127,47 @@ class ScoredSignature(Struct, frozen=True):
     against: tuple[str, ...] = ()
 
 
-def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False) -> tuple[Hypothesis, ...]:
-    """Return the hypotheses for an incident based on the evidence at `cluster.t`, best first."""
+def rank_hypotheses(
+    incident: Incident, cluster: Cluster, *, blind: bool = False, stated: tuple[str, str] | None = None
+) -> tuple[Hypothesis, ...]:
+    """Return the hypotheses for an incident based on the evidence at `cluster.t`, best first.
+
+    Args:
+        stated: The fault and component that are currently stated with confidence, if any.
+    """
     if len(incident.components) < 2:
-        return _explain_components(list_candidates(incident, cluster), incident, cluster, blind)
-    return _explain_joint_failure(incident, cluster, blind)
+        return _explain_components(list_candidates(incident, cluster), incident, cluster, blind, stated)
+    return _explain_joint_failure(incident, cluster, blind, stated)
 
 
-def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) -> tuple[Hypothesis, ...]:
+def _explain_joint_failure(
+    incident: Incident, cluster: Cluster, blind: bool, stated: tuple[str, str] | None
+) -> tuple[Hypothesis, ...]:
     """Explain components that failed together as one fault."""
     names = sorted(incident.components, key=natural_sort_key)
     # Stores have the most evidence, so they decide the fault type of a zone or host.
     stores_first = sorted(names, key=lambda name: find_role(cluster, name) is not Role.STORE)
     best_by_name = {}
     for name in stores_first[:MAX_JOINT_COMPONENTS]:
-        best_by_name[name] = _explain_components((name,), incident, cluster, blind)[0]
+        best_by_name[name] = _explain_components((name,), incident, cluster, blind, stated)[0]
     individual = list(best_by_name.values())
     deciding_role = find_role(cluster, stores_first[0])
     deciding = [best for name, best in best_by_name.items() if find_role(cluster, name) is deciding_role]
 
     confidence = min(each.confidence for each in deciding)
+    either_confidence = min(each.symptom_confidence for each in deciding)
     evidence = tuple(each.supporting[0] for each in individual if each.supporting)
     if len({each.fault for each in deciding}) > 1:  # No single fault explains them all.
         confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
+        either_confidence = confidence
     joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
+    lookalike = next((each.lookalike for each in deciding if each.lookalike and each.fault == joint.fault), "")
+    joint = replace(joint, lookalike=lookalike, either_confidence=either_confidence if lookalike else 0.0)
     return (joint, *individual)[:MAX_HYPOTHESES]
 
 
 def _explain_components(
-    names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
+    names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool, stated: tuple[str, str] | None
 ) -> tuple[Hypothesis, ...]:
     # When several components fail together, the platform may report the cause for only some of them.
     is_fact = any(finding.is_fact for finding in list_findings(incident, names[0]))
@@ -178,24 +189,47 @@ def _explain_components(
             is_settled=not is_open_to_change,
             may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
-        if not is_fact and not is_established(scored.signature, scored.evidence, incident, cluster):
-            confidence = min(confidence, MAX_UNVERIFIED_CONFIDENCE)
-        hypotheses.append(_build_hypothesis(scored, confidence, cluster))
+        hypothesis = _build_hypothesis(scored, confidence, cluster)
+        if not _is_stated(hypothesis, stated):
+            hypothesis = _limit_confidence(hypothesis, scored, incident, cluster, is_fact=is_fact)
+        hypotheses.append(hypothesis)
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
     return _add_lookalike(ranked[0], (hypotheses[0], *alternatives), cluster)
+
+
+def _is_stated(hypothesis: Hypothesis, stated: tuple[str, str] | None) -> bool:
+    if stated is None:
+        return False
+    fault, components = stated
+    return hypothesis.fault == fault and hypothesis.component in components.split(",")
+
+
+def _limit_confidence(
+    hypothesis: Hypothesis, scored: ScoredSignature, incident: Incident, cluster: Cluster, *, is_fact: bool
+) -> Hypothesis:
+    """Cap the confidence of a cause that is not established, or that has a lookalike."""
+    capped = min(hypothesis.confidence, MAX_UNVERIFIED_CONFIDENCE)
+    if not is_fact and not is_established(scored.signature, scored.evidence, incident, cluster):
+        hypothesis = replace(hypothesis, confidence=capped)
+    lookalike = find_lookalike(scored.signature, scored.evidence, incident, is_fact=is_fact)
+    if lookalike is None:
+        return hypothesis
+    test = scored.signature.adapt_to({*scored.evidence.clues, AMBIGUOUS}, cluster.traits).confirm
+    return replace(
+        hypothesis, confidence=capped, test=test, lookalike=lookalike, either_confidence=hypothesis.confidence
+    )
 
 
 def _add_lookalike(
     best: ScoredSignature, hypotheses: tuple[Hypothesis, ...], cluster: Cluster
 ) -> tuple[Hypothesis, ...]:
-    """If the evidence fits a second fault too, rank that one next, and state neither with confidence."""
-    fault = best.signature.adapt_to(best.evidence.clues, cluster.traits).lookalike
-    if fault is None:
+    """If the evidence fits a second fault too, rank that one next."""
+    first = hypotheses[0]
+    if not first.lookalike:
         return hypotheses
-    first = replace(hypotheses[0], confidence=min(hypotheses[0].confidence, MAX_UNVERIFIED_CONFIDENCE))
-    lookalike = replace(best, signature=load_signatures()[fault])
+    lookalike = replace(best, signature=load_signatures()[first.lookalike])
     second = _build_hypothesis(lookalike, round(LOOKALIKE_SHARE * first.confidence, 3), cluster)
-    others = sorted((second, *(h for h in hypotheses[1:] if h.fault != fault)), key=lambda h: -h.confidence)
+    others = sorted((second, *(h for h in hypotheses[1:] if h.fault != second.fault)), key=lambda h: -h.confidence)
     return (first, *others)[:MAX_HYPOTHESES]
 
 

@@ -7,14 +7,14 @@ from console.model.cluster import Cluster
 from console.model.fault_types import LOAD_FAULTS
 from console.model.health.cluster_level import is_host_busy
 from console.model.impact_periods import Source
-from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE, Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength
 
 from .rules import is_stop_unsettled
 
-MIN_CERTAIN_CONFIDENCE = 0.6  # below this, a diagnosis is uncertain and its headline starts with "Most likely"
+MIN_CERTAIN_CONFIDENCE = MIN_STATED_CONFIDENCE  # below this, a headline starts with "Most likely"
 
 
 def evaluate_severity(
@@ -68,5 +68,6 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
         is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
         if not is_mere_slowness or symptom.has(Trait.SQL):
             return False
-    is_unexplained = best_hypothesis.fault == FaultType.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
+    is_uncertain = best_hypothesis.symptom_confidence < MIN_CERTAIN_CONFIDENCE
+    is_unexplained = best_hypothesis.fault == FaultType.UNKNOWN or is_uncertain
     return is_unexplained and is_host_busy(cluster)

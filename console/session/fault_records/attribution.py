@@ -10,8 +10,8 @@ from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord
 from console.model.vocabulary import FaultType, Trait
+from console.monitor.diagnose.confidence import SURE_CONFIDENCE
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.monitor.diagnose.rules import SURE_CONFIDENCE
 
 from .injected_fault import InjectedFault, list_affected_components
 

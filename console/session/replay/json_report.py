@@ -11,7 +11,7 @@ from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_u
 from console.model.incidents.incident import DetectionSource
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultType
-from console.monitor.diagnose.pipeline import DiagnosedIncident
+from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.monitor.observe.record import FlightRecord
 from console.monitor.observe.record_truth import list_injections
 from console.reports.incident_report import evaluate_record
@@ -29,7 +29,7 @@ def build_report(
 ) -> dict[str, Any]:
     """Return the JSON object described in docs/reference/recording-format.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
-    incidents = [_build_incident(each) for each in pipeline.diagnosed if not each.incident.is_transient]
+    incidents = list_incidents(pipeline)
     report: dict[str, Any] = {
         "record": 1,
         "duration_s": round(record.duration, 3),
@@ -53,6 +53,11 @@ def build_report(
         report["truth"] = truth
         report["score"] = _score_incidents(truth, incidents)
     return report
+
+
+def list_incidents(pipeline: DiagnosisPipeline) -> list[Any]:
+    """Return the report's `incidents`."""
+    return [_build_incident(each) for each in pipeline.diagnosed if not each.incident.is_transient]
 
 
 def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:

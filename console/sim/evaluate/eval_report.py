@@ -21,6 +21,7 @@ from .figures import (
     SqlOutageScore,
     TimeFigures,
 )
+from .shown_causes import CORRECT_LABEL, WRONG_LABEL, format_correct_total, format_wrong_causes, format_wrong_total
 
 # Thresholds, which fail `make eval-quick`. They are just below the results for seed 1, with room for one more mistake.
 # The evaluation is deterministic, so only a code change can violate them.
@@ -41,6 +42,7 @@ SEQUENCE_CEILING_BY_METRIC = {
 DETECTION_AIM_S_BY_FAMILY = {"crash": 0.5, "silence": 2.0, "grey": 10.0, "pd-leader": 2.0}
 TOP1_AIM = 0.95
 BRIER_AIM = 0.05
+WRONG_CAUSE_AIM = 0.02  # fraction of faults for which a wrong cause is shown with confidence
 
 
 def list_violations(result: EvalResult) -> list[str]:
@@ -140,6 +142,9 @@ def _format_headline(metrics: ModeFigures) -> Template:
         ),
         ("onset error: median / p95", _format_median_and_p95(metrics["onset_error_s"]), ""),
     ]
+    if metrics["shown"]["n"]:
+        rows.append((WRONG_LABEL, format_wrong_total(metrics["shown"]), f"<= {WRONG_CAUSE_AIM:.0%}"))
+        rows.append((CORRECT_LABEL, format_correct_total(metrics["shown"]), ""))
     return build_table(("number", "reached", "aim"), rows)
 
 
@@ -244,6 +249,8 @@ def _list_mistakes(scores: list[Mapping[str, Any]]) -> Template:
             if diagnosed_fault:
                 diagnosis = f"{diagnosed_fault} {score['said_component']} ({score['confidence']:.2f})"
             lines.append(t"{title}: {expected}, diagnosed {diagnosis}")
+        if (shown := score["shown"]) and shown["wrong"]:
+            lines.append(t"{title}: {format_wrong_causes(shown['wrong'], shown['wrong_s'])}")
         lines += [t"{title}: false alarm {alarm}" for alarm in false_alarms]
     return build_list(lines) if lines else t"None."
 

@@ -34,6 +34,16 @@ ReliabilityBin = TypedDict(
 )
 
 
+class ShownFigures(TypedDict):
+    """The causes that the rules stated with confidence at any time during a set of faults."""
+
+    n: int  # faults
+    wrong: int  # faults for which a wrong cause was shown
+    wrong_s: float  # total duration of the wrong causes
+    confident: int  # faults for which the correct cause was shown
+    confident_median_s: float | None  # from the fault until then
+
+
 class ModeFigures(TypedDict):
     flights: int  # simulated runs, one per case
     controls: int  # runs that should raise no alarm
@@ -58,6 +68,7 @@ class ModeFigures(TypedDict):
     calibration: Calibration | None
     reliability: list[ReliabilityBin]
     confusion: dict[str, dict[str, int]]  # count of each diagnosis, by scenario
+    shown: ShownFigures
 
 
 class BaselineFigures(TypedDict):
@@ -132,6 +143,7 @@ class RecordFigures(TypedDict):
     false: int  # incidents without a fault
     false_sure: int  # false incidents with a high-confidence diagnosis
     false_per_hour: float | None
+    shown: ShownFigures
 
 
 class RecordsResult(RecordFigures):

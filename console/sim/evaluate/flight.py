@@ -20,6 +20,7 @@ from .baselines import BASELINE_BY_NAME, BaselineGuess, SimpleMethod
 from .engine_view import find_load_service
 from .eval_case import SEVERITY_BY_NAME, EvalCase
 from .matching import EARLY_S, Ranking, ScoredIncident
+from .shown_causes import ShownCause, WatchedPipeline
 from .simulated_observer import SimObserver
 from .staged_changes import Undo
 from .staged_faults import ACT_BY_NAME, choose_targets
@@ -37,6 +38,7 @@ class ModeResult(Struct, frozen=True):
 
     incidents: tuple[ScoredIncident, ...]
     live_ranked: Ranking = ()  # top hypotheses just before the revert
+    shown: tuple[ShownCause, ...] | None = None  # None if the diagnoses were not watched over time
 
 
 class FlightResult(Struct, frozen=True):
@@ -60,7 +62,7 @@ class _Flight:
         self.world = World(case.build_spec())
         self.world.advance(WARMUP_S)
         self.sparse = case.style == "recorder"  # no ticks are emitted, so the pipelines must be advanced explicitly
-        self.pipelines = {mode: DiagnosisPipeline(blind=mode == DATA_PLANE_MODE, sparse=self.sparse) for mode in modes}
+        self.pipelines = {mode: WatchedPipeline(blind=mode == DATA_PLANE_MODE, sparse=self.sparse) for mode in modes}
         self.baselines: dict[str, SimpleMethod] = {name: make(case.seed) for name, make in BASELINE_BY_NAME.items()}
         self.observer = SimObserver(self.world, self._feed, style=case.style)
 
@@ -139,7 +141,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
             for diagnosed in pipeline.diagnosed
             if not is_pd_slow_store_eviction(diagnosed.diagnosis, flight.world)
         )
-        results_by_mode[mode] = ModeResult(incidents, live_rankings[mode])
+        results_by_mode[mode] = ModeResult(incidents, live_rankings[mode], pipeline.list_shown(fault_t))
     return FlightResult(
         case=case,
         target=component,

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from msgspec import Struct
+from msgspec import Struct, to_builtins
 
 from console.model.fault_types import FAULTS
 from console.model.incidents.correct_diagnosis import is_usually_invisible
@@ -33,6 +33,17 @@ from .figures import (
     RecordsResult,
 )
 from .matching import LATE_S, ExpectedFault, ScoredIncident, find_match, rank_by_diagnosis
+from .shown_causes import (
+    CORRECT_LABEL,
+    WRONG_LABEL,
+    ShownCause,
+    ShownScore,
+    format_correct_total,
+    format_wrong_causes,
+    format_wrong_total,
+    score_shown,
+    summarize_shown,
+)
 
 EXPECTATION_FILE = "expected.toml"
 # Points for the correct component, the correct fault type, or the correct type in second place. The maximum is 1.
@@ -74,6 +85,7 @@ class FaultScore(Struct, frozen=True):
     fault_top1: bool = False  # the top hypothesis has the correct fault type
     fault_top2: bool = False  # the fault type is in the top two hypotheses
     detect_s: float | None = None
+    shown: ShownScore = ShownScore()
 
     @property
     def is_hard_failure(self) -> bool:
@@ -185,23 +197,27 @@ def _matches_injection(expected: ExpectedFault, injected: ExpectedFault) -> bool
 
 
 def score_record(
-    name: str, seconds: float, expectation: RecordExpectation, reported: Sequence[ReportedIncident]
+    name: str,
+    seconds: float,
+    expectation: RecordExpectation,
+    reported: Sequence[ReportedIncident],
+    shown: Sequence[ShownCause] = (),
 ) -> RecordScore:
-    """Score a recording's `replay --json` incidents against its expected faults.
+    """Score a recording's `replay --json` incidents, and the causes shown on the way, against its expected faults.
 
     An incident that diagnoses one fault correctly cannot also be matched to a later fault.
     """
     incidents = [_build_incident(incident) for incident in reported]
     fault_scores = []
     unmatched = list(incidents)
+    known_faults = (*expectation.must, *expectation.may)
     for expected_fault in expectation.must:
         best = find_match(_accept_rolling_restart(expected_fault), unmatched, rank_by_diagnosis)
         fault_score = _score_fault(expected_fault, best)
-        fault_scores.append(fault_score)
+        fault_scores.append(replace(fault_score, shown=score_shown(expected_fault, known_faults, shown)))
         if fault_score.component_top1 and fault_score.fault_top1:
             unmatched = [incident for incident in unmatched if incident is not best]
 
-    known_faults = (*expectation.must, *expectation.may)
     false_incidents = []
     for incident in incidents:
         if incident.alarm and not any(_explains_incident(fault, incident) for fault in known_faults):
@@ -289,6 +305,7 @@ def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
         "false": len(false_incidents),
         "false_sure": confident_false_count,
         "false_per_hour": false_per_hour,
+        "shown": summarize_shown([each.shown for each in fault_scores]),
     }
 
 
@@ -317,6 +334,7 @@ def to_json(record: RecordScore) -> dict[str, Any]:
             "said": fault_score.diagnosis or "nothing",
             "points": round(fault_score.points, 2),
             "detect_s": fault_score.detect_s,
+            "shown": to_builtins(fault_score.shown),
         }
         for fault_score in record.fault_scores
     ]
@@ -352,6 +370,8 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
             f"  false incidents: {totals['false']}, {totals['false_sure']} of them "
             f"with a confidence above {CONFIDENT_FROM}"
         )
+        lines.append(f"  {WRONG_LABEL}: {format_wrong_total(totals['shown'])}")
+        lines.append(f"  {CORRECT_LABEL}: {format_correct_total(totals['shown'])}")
         lines.append(f"  injected faults excluded: {format_excluded(totals['left_out'])}")
         for record in totals["records"]:
             lines += _format_mistakes(record)
@@ -369,8 +389,11 @@ def _format_mistakes(record: Mapping[str, Any]) -> list[str]:
     """List the mistakes in one recording, given as the output of `to_json`."""
     lines = []
     for fault in record["marks"]:
+        title = f"    {record['file']} {fault['at_s']:.0f}s: {fault['expected']}"
         if fault["points"] < 1:
-            lines.append(f"    {record['file']} {fault['at_s']:.0f}s: {fault['expected']}, diagnosed {fault['said']}")
+            lines.append(f"{title}, diagnosed {fault['said']}")
+        if fault["shown"]["wrong"]:
+            lines.append(f"{title}, {format_wrong_causes(fault['shown']['wrong'], fault['shown']['wrong_s'])}")
     for incident in record["false"]:
         diagnosis = f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})"
         lines.append(f"    {record['file']} {incident['began_s']:.0f}s: false {diagnosis}")

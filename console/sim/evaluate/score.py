@@ -15,6 +15,7 @@ from msgspec import Struct, field
 
 from console.model.incidents.correct_diagnosis import is_usually_invisible
 from console.model.incidents.incident import DetectionSource
+from console.util.structs import replace
 
 from .calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 from .eval_case import EvalCase
@@ -28,6 +29,7 @@ from .figures import (
 )
 from .flight import DATA_PLANE_MODE, FlightResult
 from .matching import ExpectedFault, Ranking, ScoredIncident, find_match, rank_by_alarm
+from .shown_causes import ShownScore, score_shown, summarize_shown
 
 DAY_S = 86_400.0
 RELIABILITY_BINS = 5
@@ -62,6 +64,7 @@ class FlightScore(Struct, frozen=True):
     needless: tuple[str, ...]  # a description of each false alarm
     simulated_s: float
     busy: bool = False
+    shown: ShownScore | None = None  # None without a fault, or if the diagnoses were not watched over time
 
     @property
     def has_fault(self) -> bool:
@@ -92,6 +95,11 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     fault, component, confidence = _get_top_hypothesis(ranked)
     live_fault, live_component, _ = _get_top_hypothesis(result.live_ranked)
     is_live_correct = expected.accepts_fault(live_fault) and live_component in accepted_components
+
+    shown = None
+    if accepted_faults and result.shown is not None:
+        on_any_component = replace(expected, component=",".join(accepted_components))
+        shown = score_shown(on_any_component, (on_any_component,), result.shown)
     return FlightScore(
         name=case.name,
         family=case.family,
@@ -115,6 +123,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         needless=tuple(_describe_false_alarm(alarm) for alarm in false_alarms),
         simulated_s=flight.simulated_s,
         busy=case.busy,
+        shown=shown,
     )
 
 
@@ -199,6 +208,7 @@ def summarize_flights(scores: Sequence[FlightScore]) -> ModeFigures:
         "calibration": _fit_calibration(with_fault),
         "reliability": _build_reliability(with_fault),
         "confusion": _count_answers(with_fault),
+        "shown": summarize_shown([score.shown for score in with_fault if score.shown is not None]),
     }
 
 

@@ -21,8 +21,8 @@ from console.model.cluster import TrafficSample
 from console.model.fault_types import LOAD_FAULTS
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.confidence import SURE_CONFIDENCE
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
-from console.monitor.diagnose.rules import SURE_CONFIDENCE
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 

@@ -7,8 +7,8 @@ import pytest
 from console.model.incidents.diagnosis import Diagnosis
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType
+from console.monitor.diagnose.confidence import SURE_CONFIDENCE
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
-from console.monitor.diagnose.rules import SURE_CONFIDENCE
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

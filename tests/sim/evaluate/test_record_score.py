@@ -149,7 +149,12 @@ LOST_POINTS = {
     "tikv_bare_processes": (0.4, 2.2),
     "tikv_session_busy_host": (0.6, 2),
     "tikv_session_process_and_network": (0, 0.6),
-    "tikv_session_starved_host": (0, 0.6),
+    "tikv_session_starved_host": (0, 0.2),
+}
+# The wrong causes that are shown with confidence, in (host-aware, data-plane) mode.
+WRONG_CAUSES = {
+    "stand_ins_back_to_back": (["quorum-loss tikv"], ["quorum-loss tikv"]),  # packet loss while another store is down
+    "tikv_session_process_and_network": ([], ["pause tikv0"]),  # a severe bandwidth cap
 }
 
 
@@ -168,4 +173,6 @@ def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[
     marks_by_mode = [summary["records"][0]["marks"] for summary in reported.values()]  # one mark per fault
     lost = tuple(sum(1 - mark["points"] for mark in marks) for marks in marks_by_mode)
     assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), reported
+    wrong = tuple([cause for mark in marks for cause in mark["shown"]["wrong"]] for marks in marks_by_mode)
+    assert wrong == WRONG_CAUSES.get(name, ([], []))
     assert not any("expected.toml" in why for why in reported["host-aware"]["left_out"])

@@ -57,7 +57,26 @@ class Clue(StrEnum):
 
 PD_METHODS = ("GET ", "POST ", "DELETE ")
 CLUE_WORDS = frozenset((*Symptom, *Clue))
+AMBIGUOUS = "ambiguous"  # the key in `when` that applies until all lookalikes are ruled out
 TYPICAL_CLUES = (Symptom.THROTTLED, Symptom.EXITED)  # selects template text when there is no real evidence
+
+
+class Lookalike(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A fault that begins with the same evidence as another. Without `ruled_out_by` or `shows_within_s`, it stays.
+
+    Attributes:
+        only_with: It applies only if this clue is present.
+        ruled_out_by: Clues that it does not produce.
+        shows_within_s: It is also ruled out once the other fault's direct evidence has lasted this long without a
+            break, because its own would have appeared by then.
+        applies_to_facts: It is possible even if the platform or PD reports the other fault.
+    """
+
+    fault: FaultType
+    only_with: str | None = None
+    ruled_out_by: tuple[str, ...] = ()
+    shows_within_s: float | None = None
+    applies_to_facts: bool = False
 
 
 class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -80,7 +99,8 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         probe: The read-only check that the console can run to confirm it.
         settle_s: How long an inferred diagnosis may still change.
         pd_sees: False if PD cannot notice the fault.
-        lookalike: A fault that the evidence cannot rule out. The text must hold for both, and neither is certain.
+        lookalikes: Until all are ruled out, the fault is not named. The text then comes from `when.ambiguous`, and
+            states only what is measured.
         when: Field overrides that apply if a clue is present. The last match wins.
     """
 
@@ -106,7 +126,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     topic: str = ""  # key for platform-specific `action` and `confirm` text
     settle_s: float = 15.0
     pd_sees: bool = True
-    lookalike: FaultType | None = None
+    lookalikes: tuple[Lookalike, ...] = ()
     when: Mapping[str, Mapping[str, Any]] = {}
 
     @property
@@ -157,8 +177,18 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
         signature.adapt_to(signature.when)  # raises if an override or a command is invalid
     except (KeyError, ValueError) as error:
         raise ValueError(f"signature {fault}: {error}") from error
-    if unknown := {*signature.scored_clues, *signature.needs_any, *signature.proven_by, *signature.when} - CLUE_WORDS:
+    used_clues = {
+        *signature.scored_clues,
+        *signature.needs_any,
+        *signature.proven_by,
+        *signature.when.keys() - {AMBIGUOUS},
+    }
+    for lookalike in signature.lookalikes:
+        used_clues.update(filter(None, (lookalike.only_with, *lookalike.ruled_out_by)))
+    if unknown := used_clues - CLUE_WORDS:
         raise ValueError(f"signature {fault}: {', '.join(sorted(unknown))} is neither a Symptom nor a Clue")
+    if signature.lookalikes and AMBIGUOUS not in signature.when:
+        raise ValueError(f"signature {fault}: lookalikes need the text in when.{AMBIGUOUS}")
     return signature
 
 

@@ -9,7 +9,6 @@ from console.model.incidents.incident import Incident
 from console.model.sql.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA
-from console.monitor.diagnose.rules import MAX_UNVERIFIED_CONFIDENCE
 from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.monitor.impact.app_text import list_affected
 from console.monitor.impact.impact_text import list_impact_sentences
@@ -45,9 +44,7 @@ def choose_explanation(
     explanation = explain_sql_incident(incident, cluster)
     if previous is not None:
         explanation = _keep_peak(previous, explanation)
-    is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
-    if cluster.traits.is_proxied and best_fault.fault == FaultType.PARTITION:  # It may be paused, but it has failed.
-        is_fault_certain = best_fault.confidence >= MAX_UNVERIFIED_CONFIDENCE
+    is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.symptom_confidence >= MIN_CERTAIN_CONFIDENCE
     if incident.components:  # A server's symptoms may only coincide with the outage.
         is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
         is_above_storage = is_specific and explanation.layer not in (None, Layer.STORES, Layer.PD)
