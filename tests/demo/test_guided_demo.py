@@ -105,6 +105,8 @@ class DemoSession:
         await asyncio.sleep(0)
         await asyncio.sleep(0)
 
+    policy = SimpleNamespace(asks_model_automatically=False)
+
     @property
     def diagnoser(self) -> Any:
         run = DiagnosisRun(
