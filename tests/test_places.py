@@ -57,6 +57,7 @@ DIAGNOSIS_ONLY_TYPES = {
 }
 UNWEIGHED_CLUES = {
     *list_symptoms(Trait.SQL),  # read by `monitor/diagnose/sql`
+    Clue.SILENT_END,  # makes `crash` a lookalike of `kill`
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
     Symptom.CLIENT_BUSY,  # every fault that slows a store may cause it

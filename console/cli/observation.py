@@ -145,7 +145,7 @@ async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERD
 
 def _are_apps_pending(session: Session) -> bool:
     """Return whether the first count of the SQL apps is due, or an app's attempts fail and no incident reports it."""
-    from console.monitor.impact.app_state import AppState, evaluate_app
+    from console.monitor.impact.apps.app_state import AppState, evaluate_app
 
     cluster = session.cluster
     apps = cluster.apps

@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods
 from console.model.results.run_behaviour import format_number
-from console.monitor.impact.app_text import list_affected
+from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import APPS_NOT_MEASURED, describe_impact, format_length
 from console.monitor.impact.recovery import Bounds, find_longest_s
 from console.monitor.impact.thresholds import MIN_MISSED_S, UNEXPLAINED_SHARE

@@ -12,7 +12,7 @@ from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode, View
-from console.monitor.impact.app_text import list_affected, list_stalled
+from console.monitor.impact.apps.app_text import list_affected, list_stalled
 from console.monitor.impact.cluster_status import Impact
 
 # A workload is silent after this many reporting intervals without output, but never sooner than `MIN_SILENCE_S`.

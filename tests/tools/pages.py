@@ -53,8 +53,19 @@ chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to 
 chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD leader, as if it hung
 ```
 
-`--watch` injects without waiting for baselines, so it can miss the cause of a gray failure, and the impact on SQL
-clients. To see those, open the dashboard first.
+`--watch` prints the timeline, and then the client impact (`impact` in JSON). On a cluster with TiDB, it first measures
+a baseline for 10 to 20s, and after the revert waits up to 20s for clients to recover. With a
+[login](sql-outages.md#logins), it lists each app:
+
+```text
+impact on orders: stalled 19s
+impact on catalog: stalled 10s
+impact on billing: unaffected
+```
+
+Without a login, it warns that TiDB's totals can hide a stalled app. Requests that hang on a paused TiDB server are not
+counted; use `app test` for those. It waits for no other baselines, so it can miss the cause of a gray failure. To see
+that, open the dashboard first.
 
 Unless noted, a fault lasts 300s and can target any server. `chaos-console faults` shows which types are available on
 your platform. The preview (`--dry-run`) uses Docker stats to estimate whether a parameter value will have an effect,

@@ -82,7 +82,7 @@ _STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds d
 )
 @click.option(
     "--answers",
-    type=UserPath(path_type=Path, file_okay=False),
+    type=UserPath(path_type=Path),
     help="With --records: score the model answers in this directory, and write the unanswered requests there.",
 )
 @click.option("--processes", type=WholeNumber(1, 64), default=2, show_default=True, help="Number of worker processes.")

@@ -48,7 +48,7 @@ from console.model.session.listed_rows import ServiceState
 from console.model.sql.app_traffic import MAX_ROUND_AGE_S
 from console.model.sql.error_codes import describe_error_codes, sum_error_codes
 from console.model.view import View
-from console.monitor.impact.app_state import AppState, evaluate_app, measure_downtime
+from console.monitor.impact.apps.app_state import AppState, evaluate_app, measure_downtime
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks

@@ -10,7 +10,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.impact_periods import Source
 from console.model.injections.fault_record import FaultRecord
-from console.monitor.impact.app_text import list_affected
+from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import summarize_impact
 from console.tikv.names import find_role
 from console.util.safe_output import clean_line

@@ -17,7 +17,7 @@ from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypo
 from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
-from console.monitor.impact.app_text import list_stalled, totals_show_worst_stall
+from console.monitor.impact.apps.app_text import list_stalled, totals_show_worst_stall
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end

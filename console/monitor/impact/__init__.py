@@ -11,7 +11,7 @@ the fixed rule in `floor.py`. The judgments are made in these steps::
 
 `recovery.py` decides whether clients have recovered, and `lag.py` compares an app's outages with the cluster's.
 `tool_downtime.py` adds the periods in which the user's load tool was down, which do not count as outages.
-`app_impact.py` applies the same steps to each SQL app, with `app_stalls.py`, and `app_text.py` names them.
+`apps/` applies the same steps to each SQL app, and names them.
 `total_stalls.py` checks the stalls in TiDB's totals against the apps' counts.
 `splitting.py` divides a period that began before an injection. `thresholds.py` lists every threshold with its
 rationale. `impact_text.py` formats a summary. `cluster_status.py` and `fault_outcome.py` combine impact with health and

@@ -17,7 +17,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.sql.error_codes import ErrorCodes, count_errors
 from console.util.structs import replace
 
-from .app_rhythm import Rhythm
+from .apps.app_rhythm import Rhythm
 from .thresholds import (
     AVERAGE_TOLERANCE,
     BASELINE_S,

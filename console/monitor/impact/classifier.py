@@ -11,7 +11,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_
 from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace
 
-from .app_stalls import find_app_stalls, list_doubtful_silences
+from .apps.app_stalls import find_app_stalls, list_doubtful_silences
 from .baseline import RatedSample
 from .stalls import Samples, Stall, bridge_stalls, find_stalls, is_significant, select_inside, select_overlapping
 from .thresholds import (

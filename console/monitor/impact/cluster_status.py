@@ -48,8 +48,8 @@ from console.util.formatting import format_outage, pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .app_state import list_failing_apps, list_named_outages, measure_downtime
-from .app_text import format_apps
+from .apps.app_state import list_failing_apps, list_named_outages, measure_downtime
+from .apps.app_text import format_apps
 from .lag import describe_lag
 
 # SQL_STUCK is averaged and debounced, so on a real TiDB it stays active for 10 to 12s after a stall has ended.

@@ -9,7 +9,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import describe_error_codes
 from console.util.formatting import format_duration, format_outage, pluralize
 
-from .app_text import (
+from .apps.app_text import (
     MAX_NAMED_APPS,
     format_apps,
     format_subject,

@@ -16,7 +16,7 @@ from console.model.vocabulary import Symptom, Trait
 from console.monitor.impact.probe_errors import ProbeCounts
 from console.util.structs import replace
 
-from .app_impact import AppImpactLog
+from .apps.app_impact import AppImpactLog
 from .client_reaction import has_reacted
 from .merging import add_probe_periods, interpret_server_periods
 from .reference_rates import list_load_changes

@@ -16,7 +16,7 @@ from console.model.incidents.incident import DetectionSource, Finding
 from console.model.injections.fault_record import FaultRecord
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultType, Symptom
-from console.monitor.impact.app_text import MAX_NAMED_APPS, list_stalled, list_unaffected
+from console.monitor.impact.apps.app_text import MAX_NAMED_APPS, list_stalled, list_unaffected
 from console.monitor.impact.fault_outcome import name_side_effect
 from console.monitor.impact.impact_text import format_length
 from console.monitor.impact.thresholds import RECOVERED_SHARE

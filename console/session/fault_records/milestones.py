@@ -16,7 +16,7 @@ from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.diagnose.signatures import load_signatures
-from console.monitor.impact.app_text import list_stalled
+from console.monitor.impact.apps.app_text import list_stalled
 from console.session.diagnosis.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
 from console.util.structs import replace

@@ -34,7 +34,7 @@ from console.model.session.session_events import (
 from console.model.vocabulary import Symptom
 from console.monitor.detect.crashes import list_incident_crashes
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.monitor.impact.app_text import format_apps, list_affected, list_down
+from console.monitor.impact.apps.app_text import format_apps, list_affected, list_down
 from console.monitor.impact.impact_text import summarize_impact
 from console.session.fault_records.attribution import CLOCK_TOLERANCE_S
 from console.session.resources import SessionResources

@@ -12,7 +12,7 @@ from console.model.health.cluster_level import has_lost_sql
 from console.model.impact_periods import ImpactType
 from console.model.sql.app_traffic import MAX_ROUND_AGE_S, OTHER_APPS
 from console.model.view import View
-from console.monitor.impact.app_state import AppState, evaluate_app
+from console.monitor.impact.apps.app_state import AppState, evaluate_app
 from console.util.private_text import hide_private
 from console.util.secrets import SQL_PASSWORD_VARIABLE
 

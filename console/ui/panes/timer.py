@@ -23,7 +23,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.incident import DetectionSource
 from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
-from console.monitor.impact.app_text import (
+from console.monitor.impact.apps.app_text import (
     MAX_NAMED_APPS,
     is_outage,
     list_affected,

@@ -12,8 +12,8 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.observation import Observation
 from console.model.sql.app_traffic import APPS_KIND, AppCounts, AppRound
 from console.model.sql.sql_evidence import SQL_MONITOR
-from console.monitor.impact.app_impact import AppImpactLog
-from console.monitor.impact.app_text import list_affected, list_down, list_unaffected
+from console.monitor.impact.apps.app_impact import AppImpactLog
+from console.monitor.impact.apps.app_text import list_affected, list_down, list_unaffected
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.state import fold
 from tests.support.impact import measure_impact

@@ -19,8 +19,8 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.observation import Observation
 from console.model.sql.app_traffic import APPS_KIND, AppCounts, AppRound
 from console.model.sql.sql_evidence import SQL_MONITOR
-from console.monitor.impact.app_impact import AppImpactLog
-from console.monitor.impact.app_state import measure_downtime
+from console.monitor.impact.apps.app_impact import AppImpactLog
+from console.monitor.impact.apps.app_state import measure_downtime
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import describe_impact
 from console.monitor.impact.measurement import ImpactLog

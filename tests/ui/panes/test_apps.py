@@ -62,7 +62,7 @@ async def show_later(ui: Driver, view: View) -> None:
 async def test_each_app_has_a_row_worst_first(size: tuple[int, int]) -> None:
     view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 276 else SERVED}))
     async with open_app(view=view, size=size) as ui:
-        assert re.search(r"catalog down 24s 0 4\.0 ▆+[▃▄]?×+ billing served 10 0 ▆+ ", read_words(ui))
+        assert re.search(r"catalog down 24s 0 4\.0 ▆+[▃▄▅]?×+ billing served 10 0 ▆+ ", read_words(ui))
         assert "more" not in read_words(ui)
 
 
@@ -244,3 +244,9 @@ async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
         await ui.press("escape", "6")
         assert "Apps" not in ui.screen_text
         assert "no SQL apps" in ui.notice
+
+
+async def test_long_outage_is_shown_in_full() -> None:
+    view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 178 else SERVED}))
+    async with open_app(view=view, size=(80, 24)) as ui:
+        assert "catalog down 122s" in read_words(ui)

@@ -109,7 +109,7 @@ def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
     incident = Incident("i1", began=30.0, opened=31.0, findings=())
     _, _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
     assert area[0].startswith("  3k ┤░░░")
-    assert any("slowed 5min" in row for row in area)
+    assert any("slowed 300s" in row for row in area)
 
 
 def test_dip_without_incident_is_not_shaded() -> None:

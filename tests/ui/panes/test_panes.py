@@ -403,9 +403,7 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
         ("unknown", ("loss", "tikv1"), "(rule-based)", "the model found no cause"),
     ],
 )
-async def test_model_answer_leads_unless_it_is_outdated(
-    model_fault: str, rules_then, headline: str, remark: str
-) -> None:
+def test_model_answer_leads_unless_it_is_outdated(model_fault: str, rules_then, headline: str, remark: str) -> None:
     view = play("loss tikv1", 30)[-1]
     rules = view.verdicts[view.diagnosis.incident]
     assert rules.confident_cause == ("loss", "tikv1")
@@ -414,7 +412,7 @@ async def test_model_answer_leads_unless_it_is_outdated(
         view.diagnosis, author="a-model", diagnosis=answer, rules_cause=rules_then, steps=("checked pd_query",)
     )
 
-    text = await read_pane(replace(view, diagnosis=run), "#diagnosis", (160, 60))
+    text = asyncio.run(read_pane(replace(view, diagnosis=run), "#diagnosis", (160, 60)))
     assert headline in text
     assert ("(rule-based)" in text) == (headline == "(rule-based)")
     assert remark in text

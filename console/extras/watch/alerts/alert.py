@@ -12,7 +12,7 @@ from msgspec import Struct
 from console.model.incidents.diagnosis import SEVERITIES
 from console.model.incidents.incident import Incident
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.monitor.impact.app_text import MAX_NAMED_APPS, format_apps, list_down
+from console.monitor.impact.apps.app_text import MAX_NAMED_APPS, format_apps, list_down
 from console.settings import AlertRoute
 from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_block, clean_line

@@ -6,7 +6,7 @@ from console.model.cluster import Cluster
 from console.model.sql.sql_causes import is_own_error
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger
-from console.monitor.impact.app_text import format_apps
+from console.monitor.impact.apps.app_text import format_apps
 from console.monitor.impact.thresholds import MAX_BRIDGED_S
 
 

@@ -22,7 +22,7 @@ from console.model.servers.locations import map_zones
 from console.model.sql.sql_causes import Layer
 from console.monitor.diagnose.commands import KnownComponent, find_component
 from console.monitor.diagnose.election_text import describe_pd_wait, describe_raft_wait, format_setting
-from console.monitor.impact.app_text import list_affected
+from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import describe_impact, list_impact_sentences
 from console.monitor.state.client_metrics.workload import compare_throughput
 from console.util.safe_output import clean_line

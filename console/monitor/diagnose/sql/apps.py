@@ -7,7 +7,7 @@ from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType
 from console.model.sql.error_codes import describe_code, sum_error_codes
 from console.model.sql.sql_causes import SqlExplanation
-from console.monitor.impact.app_text import format_subject, list_affected, list_down, list_unaffected
+from console.monitor.impact.apps.app_text import format_subject, list_affected, list_down, list_unaffected
 from console.monitor.impact.impact_text import format_length
 
 

@@ -10,7 +10,7 @@ from console.model.sql.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplan
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA
 from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
-from console.monitor.impact.app_text import list_affected
+from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.util.formatting import format_duration
 from console.util.structs import replace

@@ -7,9 +7,8 @@ from collections.abc import Iterable
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.app_traffic import OTHER_APPS
+from console.monitor.impact.thresholds import MIN_MISSED_S
 from console.util.formatting import join_words
-
-from .thresholds import MIN_MISSED_S
 
 MAX_NAMED_APPS = 3
 

@@ -11,10 +11,9 @@ from collections.abc import Iterator
 from console.model.application import Period
 from console.model.impact_periods import ImpactType
 from console.model.sql.app_traffic import SLOW_POLL_S
-
-from .baseline import RatedSample
-from .stalls import Samples, Stall, find_runs, is_significant, measure_edge
-from .thresholds import MAX_HIDDEN_PAUSE_S
+from console.monitor.impact.baseline import RatedSample
+from console.monitor.impact.stalls import Samples, Stall, find_runs, is_significant, measure_edge
+from console.monitor.impact.thresholds import MAX_HIDDEN_PAUSE_S
 
 
 def find_app_stalls(samples: Samples) -> list[Stall]:

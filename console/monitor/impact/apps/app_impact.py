@@ -9,12 +9,18 @@ from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact, Measurement
 from console.model.cluster import AppLoad, AppLoads
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
+from console.monitor.impact.baseline import is_in_any
+from console.monitor.impact.merging import interpret_server_periods
+from console.monitor.impact.thresholds import (
+    BASELINE_S,
+    GAP_SHARE,
+    MAX_DETECTION_LAG_S,
+    MAX_RETURN_S,
+    MIN_UNEXPLAINED_ERRORS,
+    REVISION_S,
+)
+from console.monitor.impact.tracks import TrafficTrack
 from console.util.structs import replace
-
-from .baseline import is_in_any
-from .merging import interpret_server_periods
-from .thresholds import BASELINE_S, GAP_SHARE, MAX_DETECTION_LAG_S, MAX_RETURN_S, MIN_UNEXPLAINED_ERRORS, REVISION_S
-from .tracks import TrafficTrack
 
 _LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
 

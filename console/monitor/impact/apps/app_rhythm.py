@@ -5,9 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from console.model.cluster import TrafficSample
+from console.monitor.impact.thresholds import BASELINE_S, MAX_HIDDEN_PAUSE_S, PAUSE_MEMORY_RATIO
 from console.util.structs import replace
-
-from .thresholds import BASELINE_S, MAX_HIDDEN_PAUSE_S, PAUSE_MEMORY_RATIO
 
 
 class Rhythm(Struct, frozen=True):

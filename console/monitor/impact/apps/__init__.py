@@ -1,0 +1,1 @@
+"""Measures and describes the impact on each SQL app."""
