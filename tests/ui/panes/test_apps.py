@@ -247,6 +247,6 @@ async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
 
 
 async def test_long_outage_is_shown_in_full() -> None:
-    view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 178 else SERVED}))
+    view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 177 else SERVED}))
     async with open_app(view=view, size=(80, 24)) as ui:
-        assert "catalog down 122s" in read_words(ui)
+        assert "catalog down 123s" in read_words(ui)
