@@ -11,7 +11,7 @@ from console.model.sql.app_traffic import IDLE_APP_S, MAX_APPS, MAX_ROUND_AGE_S,
 from console.model.sql.error_codes import read_error_codes
 from console.monitor.impact.thresholds import MIN_CLIENT_OPS, MIN_HUNG_SESSIONS
 
-from .app_names import AppNames
+from .app_names import DEFAULT_USER, AppNames
 from .app_queries import (
     MAX_ROWS,
     REQUEST_CATEGORIES,
@@ -50,7 +50,7 @@ class _Tally:
     databases: set[str] = field(default_factory=set)  # in which it began or rolled back a transaction, or did work
     errors: Counter[str] = field(default_factory=Counter)
     waiting: int = 0
-    waited_s: int = 0
+    waited_s: float = 0
     pending: int = 0
     pending_s: float = 0
     failed_s: float = 0.0
@@ -316,15 +316,18 @@ class AppCounter:
             profile = profiles.get(each.digest)
             user, database = each.client
             name = self._names.find(Client(user, database or profile.database) if profile else each.client)
+            if profile is not None and user != DEFAULT_USER and not self._names.list_by_user(user):
+                name = name or user  # A statement that it has run before hangs, before it has run enough for a name.
+            age_s = min(each.age_s, self._without_work.measure_silence(user))
             if name:
                 tallies[name].open_transactions += each.transactions
             if each.digest and profile is None and (name or each.size >= MIN_HUNG_SESSIONS):
                 tally = tallies[name or user or OTHER_APPS]
                 tally.pending += each.size
-                tally.pending_s = max(tally.pending_s, min(each.age_s, self._without_work.measure_silence(user)))
+                tally.pending_s = max(tally.pending_s, age_s)
             elif name and profile is not None and each.age_s >= WAITING_RATIO * profile.usual_s:
                 tallies[name].waiting += each.size
-                tallies[name].waited_s = max(tallies[name].waited_s, each.age_s)
+                tallies[name].waited_s = max(tallies[name].waited_s, age_s)
 
     def _group_apps(self, t: float, tallies: Mapping[str, _Tally]) -> tuple[dict[str, AppCounts], tuple[str, ...]]:
         """Return the counts of the active apps, and the names of those that evictions hide."""

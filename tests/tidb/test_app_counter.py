@@ -389,6 +389,14 @@ def test_one_server_can_show_that_an_app_is_served(errors: int, served: set[str]
     assert tidb._counter.list_served(tidb.servers[:1]) == served
 
 
+def test_new_app_that_hangs_after_one_statement_is_down() -> None:
+    tidb = start(SHOP)
+    tidb.run(BILLING)
+    tidb.poll()
+    assert tidb.repeat(12, lambda t: tidb.connect(BILLING, "insert", t + 1)) == ["billing"]
+    assert tidb.repeat(2, lambda _: tidb.run(BILLING)) == []
+
+
 def test_person_at_a_prompt_is_no_app() -> None:
     person = Client("admin", "shop")
     tidb = start(SHOP)
