@@ -147,7 +147,7 @@ class SqlMonitor:
             return None
         access = self._access if server is None else self._server_access
         access.reload_credentials()
-        return await access.open_session(address)
+        return await access.open_session(address, is_own_server=server is not None and self._lab is not None)
 
     def _list_incidents(self) -> list[str]:
         """Return the IDs of the ongoing SQL incidents, oldest first."""

@@ -159,17 +159,21 @@ class SqlAccess:
                 reason = f"login failed ({describe_code(sql_errors.classify_error(error))})"
                 return SqlInspection(problem=self.login_problem or reason)
 
-    async def open_session(self, address: str) -> SqlSession | None:
+    async def open_session(self, address: str, *, is_own_server: bool = False) -> SqlSession | None:
         """Log in to monitor, and leave the connection open. Return None if that fails, or could lock the account.
 
         Raises SqlSetupError if the login works, but at another cluster or without the privilege to monitor.
+
+        Args:
+            is_own_server: The platform lists this server, so PD need not confirm it. PD may be down.
         """
         session = SqlSession(address)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(session.close)
             try:
                 await self._open_session(session)
-                await self._verify_cluster(session)
+                if not is_own_server:
+                    await self._verify_cluster(session)
                 async with asyncio.timeout(QUERY_TIMEOUT_S):
                     await require_process_grant(session)
             except Exception as error:  # The driver can raise any exception on malformed input.
