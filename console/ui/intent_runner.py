@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from console.model.clients.builtin_load import parse_load_request
@@ -355,7 +356,8 @@ class IntentRunner:
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:
-            self._app.run_worker(self._run_deciding_test(self.session), name="decide", group="decide", exclusive=True)
+            work = partial(self._run_deciding_test, self.session)  # The next key can cancel it before it starts.
+            self._app.run_worker(work, name="decide", group="decide", exclusive=True)
 
     async def _run_deciding_test(self, session: SessionApi) -> None:
         self._app.show_notice("running the test…", "info")

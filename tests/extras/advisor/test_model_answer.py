@@ -101,7 +101,7 @@ async def test_external_text_is_fenced(model: Model) -> None:
 
 @pytest.mark.thorough
 async def test_model_failure_falls_back_to_rules(model: Model) -> None:
-    for scenario, reason in (("429", "rate limited"), ("401", "key was rejected"), ("refusal", "declined")):
+    for scenario, reason in (("429", "rate limited"), ("401", "credential was rejected"), ("refusal", "declined")):
         model.endpoint.queue_scenarios([scenario])
         answer = await model.ask("what is wrong?")
         assert (answer.author, answer.status) == (RULES_AUTHOR, DiagnosisStatus.DONE)
