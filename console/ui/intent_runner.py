@@ -356,7 +356,8 @@ class IntentRunner:
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:
-            work = partial(self._run_deciding_test, self.session)  # The next key can cancel it before it starts.
+            # This is not yet a coroutine, because the next key can cancel it before it starts.
+            work: Callable[[], Coroutine[None, None, None]] = partial(self._run_deciding_test, self.session)
             self._app.run_worker(work, name="decide", group="decide", exclusive=True)
 
     async def _run_deciding_test(self, session: SessionApi) -> None:

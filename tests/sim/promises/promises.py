@@ -62,7 +62,7 @@ MEASUREMENTS = (
     Promise(impact_checkers.check_outage_floor, 5, 0.06),
     Promise(impact_checkers.check_stalls, 3, 0.05),
     Promise(impact_checkers.check_error_counts, 3, 0.03),
-    Promise(impact_checkers.check_down_apps, 5, 0.09),
+    Promise(impact_checkers.check_down_apps, 5, 0.02),
     Promise(impact_checkers.check_periods, 10, 0.0),
     Promise(impact_checkers.check_views, 10, 0.015),
 )
