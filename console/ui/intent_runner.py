@@ -357,7 +357,7 @@ class IntentRunner:
             self._app.show_notice(NOT_CONNECTED, "warn")
         else:
             # This is not yet a coroutine, because the next key can cancel it before it starts.
-            work: Callable[[], Coroutine[None, None, None]] = partial(self._run_deciding_test, self.session)
+            work: Callable[[], Any] = partial(self._run_deciding_test, self.session)
             self._app.run_worker(work, name="decide", group="decide", exclusive=True)
 
     async def _run_deciding_test(self, session: SessionApi) -> None:
