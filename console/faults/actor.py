@@ -133,6 +133,8 @@ class Actor(LabControl):
         """
         kill_switch = self._kill_switch
         audit_fields = {"kind": request.kind, "target": request.selector, "params": request.params}
+        if request.title:
+            audit_fields["title"] = request.title
         backoff = Backoff(
             timeout_s=fresh_data_timeout_s,
             max_delay_s=MAX_PLAN_DELAY_S,
@@ -160,6 +162,8 @@ class Actor(LabControl):
             if plan.exceeded_limit is not None:
                 domain = injections[0].place
                 await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
+            if injections[0].program:
+                audit_fields["program"] = injections[0].program
             await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
 
             errors = await self._applier.apply_all(injections, kill_switch.is_set)

@@ -8,6 +8,7 @@ from typing import Any
 
 from console.model.clients.builtin_load import is_load_run
 from console.model.fault import Injection, InjectionEvent
+from console.model.injections.user_command import COMMAND
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.util.host_identity import read_boot_clock
@@ -108,7 +109,7 @@ class Applier:
     async def _check_same_instance(self, injection: Injection) -> None:
         """Raise TargetGoneError if a target was removed or restarted after it was selected."""
         for target in injection.targets:
-            if is_load_run(target.container_id):  # Not a platform instance. The fault type checks its identity.
+            if injection.kind == COMMAND or is_load_run(target.container_id):  # Neither is a platform instance.
                 continue
             facts = await self._lab.at_host(injection.host).inspect_instance(target.container_id)
             if facts is None:

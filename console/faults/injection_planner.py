@@ -18,6 +18,7 @@ from console.model.fault import (
     DOMAIN,
     FAR_SIDE,
     LEFT_OUT,
+    TITLE,
     Effect,
     Injection,
     InjectionRequest,
@@ -30,6 +31,7 @@ from console.model.fault import (
 )
 from console.model.fault_types import FAULTS
 from console.model.injections.refusal_code import RefusalCode
+from console.model.injections.user_command import COMMAND, UserCommand
 from console.model.platform import PlatformError
 from console.model.results.measures import describe_load
 from console.model.servers.locations import list_unlocated
@@ -61,6 +63,7 @@ from .safety.guard_input_reader import ClusterReader, GuardInputReader
 from .store_directories import describe_separate_logs
 from .store_status import read_reserve
 from .target_selection import SelectorError
+from .user_commands.command_kind import choose_command_kind
 
 CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
 _SETTINGS_KEYS = SettingsUndo.__optional_keys__  # all keys of `SettingsUndo`, since none is required
@@ -107,7 +110,7 @@ class InjectionPlanner:
         undos: list[Undo] = []
         refusal = guard.find_refusal(guard_input)
         if refusal is None:
-            injection_spec = _build_injection_spec(PREVIEW_ID, guard_input)
+            injection_spec = _build_injection_spec(PREVIEW_ID, guard_input, request.command)
             try:
                 settings_undo = await self._plan_settings_undo(guard_input)
                 undos = [
@@ -151,6 +154,8 @@ class InjectionPlanner:
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
         """Return the fault implementation from the platform, or from the built-in workload if that is the target."""
+        if request.kind == COMMAND and request.command is not None:
+            return choose_command_kind(self._lab)
         is_for_builtin_load = request.selector.strip() == LOAD_COMPONENT or request.kind not in self._kinds
         if is_for_builtin_load and request.kind in BUILTIN_LOAD_KINDS and find_builtin_load(self._lab) is not None:
             return BUILTIN_LOAD_KINDS[request.kind]
@@ -224,9 +229,11 @@ class InjectionPlanner:
         try:
             settings_undo = await self._plan_settings_undo(guard_input)
             left_out = await self._list_left_out(kind, request, guard_input)
-            shared_undo = {**settings_undo, LEFT_OUT: list(left_out)} if left_out else settings_undo
+            details = {LEFT_OUT: list(left_out), TITLE: request.title}
+            shared_undo = {**settings_undo, **{key: value for key, value in details.items() if value}}
             planned_targets = [
-                await self._plan_target(kind, guard_input, target, shared_undo) for target in guard_input.targets
+                await self._plan_target(kind, guard_input, target, shared_undo, request.command)
+                for target in guard_input.targets
             ]
         except PlatformError as error:
             return _refuse_failed_plan(error)
@@ -282,10 +289,15 @@ class InjectionPlanner:
             self._control.registry.put(closed_injection)
 
     async def _plan_target(
-        self, kind: FaultKind[Any, Any], guard_input: GuardInput, target: InstanceFacts, shared_undo: Mapping[str, Any]
+        self,
+        kind: FaultKind[Any, Any],
+        guard_input: GuardInput,
+        target: InstanceFacts,
+        shared_undo: Mapping[str, Any],
+        command: UserCommand | None,
     ) -> _PlannedTarget:
         """Create an injection ID and a revert plan for one target. Raises PlatformError."""
-        injection_spec = _build_injection_spec(self._lab.create_id(), guard_input)
+        injection_spec = _build_injection_spec(self._lab.create_id(), guard_input, command)
         fault_undo = await kind.plan(self._lab.at_host(target.host), target, injection_spec)
         undo = {**fault_undo, **shared_undo}
         if kind.slows_store and target.role is not Role.PD:
@@ -367,7 +379,9 @@ def _choose_lifetime_s(guard_input: GuardInput) -> float:
     return guard_input.duration_s
 
 
-def _build_injection_spec(injection_id: str, guard_input: GuardInput) -> InjectionSpec:
+def _build_injection_spec(
+    injection_id: str, guard_input: GuardInput, command: UserCommand | None = None
+) -> InjectionSpec:
     return InjectionSpec(
         injection_id,
         guard_input.params,
@@ -376,6 +390,7 @@ def _build_injection_spec(injection_id: str, guard_input: GuardInput) -> Injecti
         far_side=guard_input.far_side,
         targets=guard_input.targets,
         domain=guard_input.domain,
+        command=command,
     )
 
 

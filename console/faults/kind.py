@@ -14,6 +14,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
 from console.model.fault_types import FAULTS
+from console.model.injections.user_command import UserCommand
 from console.model.platform import PlatformError
 from console.model.servers.store_return import StoreSigns, find_missing_sign
 from console.monitor.observe.instance_facts import InstanceFacts
@@ -154,6 +155,7 @@ class InjectionSpec(Struct, frozen=True):
     far_side: Sequence[InstanceFacts] = ()  # the other side of a two-sided partition
     targets: Sequence[InstanceFacts] = ()  # all targets of the request
     domain: str = ""  # the targeted host or zone, such as `zone:b`
+    command: UserCommand | None = None
 
     @property
     def is_preview(self) -> bool:

@@ -113,6 +113,7 @@ class Lab(SharedRequests, ABC):
     is_simulated = False
     simulated_at = ""  # the address at which other processes can open this lab's simulation
     connect_simulated_sql: Callable[[str], Awaitable[Any]] | None = None  # replaces the MySQL driver; takes the host
+    set_simulated_outage: Callable[[str, bool], Awaitable[None]] | None = None  # replaces a user's command
     is_embedded = False  # an embedded lab ends with this process, so it needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:

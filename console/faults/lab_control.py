@@ -15,6 +15,7 @@ from msgspec import Struct
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal, UnansweredPreflight
 from console.model.fault_types import FAULTS
 from console.model.injections.refusal_code import RefusalCode
+from console.model.injections.user_command import COMMAND
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit import AuditTrail
@@ -179,7 +180,7 @@ class LabControl:
 
         This is usually much faster than `list_availability`.
         """
-        if kind in BUILTIN_LOAD_KINDS and find_builtin_load(self.lab) is not None:
+        if kind == COMMAND or (kind in BUILTIN_LOAD_KINDS and find_builtin_load(self.lab) is not None):
             return Availability(ok=True)
         if kind not in get_platform(self.lab).kinds:
             return Availability(ok=False, reason=get_platform(self.lab).missing[kind])

@@ -17,6 +17,7 @@ from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role, format_names
 from .health.component_status import IMPAIRED, ComponentStatus
 from .injections.refusal_code import RefusalCode
+from .injections.user_command import UserCommand
 from .labeled_enum import LabeledEnum
 from .servers.domains import normalize_selector
 from .vocabulary import FaultType
@@ -27,6 +28,7 @@ FAR_SIDE: Final = "far_side"  # a key of `undo`
 DOMAIN: Final = "domain"  # a key of `undo`
 LEFT_OUT: Final = "left_out"  # a key of `undo`
 CONSOLE_HOST: Final = "console_host"  # a key of `undo`
+TITLE: Final = "title"  # a key of `undo`
 STORE_OR_PD = (Role.STORE, Role.PD)
 ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
@@ -184,6 +186,8 @@ class InjectionRequest(Struct, frozen=True):
         str, ...
     ] = ()  # the members of a site from `faults/safety/sites.py`, which the selector cannot resolve
     is_secret: bool = False  # other users are not shown the fault's type and targets
+    title: str = ""  # see `Injection.title`
+    command: UserCommand | None = None  # required for the kind `COMMAND`, which has no selector
 
 
 HIDDEN_NAME = "hidden"  # replaces the type and targets of a fault that participants must guess
@@ -356,6 +360,16 @@ class Injection(Struct, frozen=True):
         if self.far_side:
             return f"{self.component}~{','.join(self.far_side)}"
         return self.domain or self.component
+
+    @property
+    def title(self) -> str:
+        """The title of the demo round that injected it, if the script has one."""
+        return str(self.undo.get(TITLE, ""))
+
+    @property
+    def program(self) -> str:
+        """The first program of a user's command, if it is known. The arguments may be secret."""
+        return str(self.undo.get("program", ""))
 
     @property
     def host(self) -> str:

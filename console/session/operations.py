@@ -36,6 +36,7 @@ from console.model.health.component_health import is_load_running
 from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisScore
 from console.model.injections import abort_conditions
 from console.model.injections.refusal_code import RefusalCode
+from console.model.injections.user_command import COMMAND
 from console.model.labs.lab_check import LabCheck
 from console.model.platform import PlatformError
 from console.model.retry import Backoff
@@ -429,7 +430,7 @@ class Operations:
     def _score_diagnoses(self, result: Revert) -> None:
         """Score the diagnosis against the reverted fault, which is no longer secret."""
         record = self._tracker.find_record(result.injection)
-        if record is None:
+        if record is None or record.kind == COMMAND:  # The correct diagnosis of a command is not known.
             return
         assert self.actor is not None
         # The record may still hold the masked injections of a hidden fault.

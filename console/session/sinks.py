@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from console.model.cluster import EMPTY_MAPPING
-from console.model.fault import DOMAIN, FAR_SIDE, Injection
+from console.model.fault import DOMAIN, FAR_SIDE, TITLE, Injection
 from console.model.incidents.incident import Incident
 from console.model.observation import LAB, Observation
 from console.model.session.session_events import (
@@ -93,6 +93,8 @@ def _describe_display(injection: Injection, *, is_secret: bool) -> dict[str, Any
         "duration_s": round(injection.expires_wall - injection.began_wall, 3),
         FAR_SIDE: list(injection.far_side),
         DOMAIN: injection.domain,
+        TITLE: injection.title,
+        "program": injection.program,
         "secret": is_secret,
     }
     return {key: value for key, value in data.items() if value}

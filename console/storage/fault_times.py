@@ -14,6 +14,7 @@ from msgspec import Struct
 from console.model.fault import ENDED_CONDITION
 from console.model.fault_types import LOAD_FAULTS
 from console.model.incidents.ticket import WHOLE_CLUSTER, Ticket
+from console.model.injections.user_command import COMMAND
 
 from . import tickets
 from .database import Database
@@ -82,7 +83,7 @@ class FaultTime(Struct, frozen=True):
         """
         named_components = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
-        is_cluster_wide = WHOLE_CLUSTER in named_components or self.kind in LOAD_FAULTS
+        is_cluster_wide = WHOLE_CLUSTER in named_components or self.kind in (*LOAD_FAULTS, COMMAND)
         is_affected = is_cluster_wide or bool(named_components & self.components)
         return self.is_of_lab(lab) and is_within and is_affected
 

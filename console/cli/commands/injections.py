@@ -37,6 +37,7 @@ def to_data(i: Injection) -> dict[str, Any]:
         "id": i.id,
         "kind": i.kind,
         "target": i.component,
+        "title": i.title or None,
         "host": i.host or None,
         "domain": i.domain or None,
         "containers": [target.container_name for target in i.targets],

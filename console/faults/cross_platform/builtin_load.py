@@ -11,10 +11,12 @@ from typing import Any, ClassVar
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneError, Undo, find_lost_effect
 from console.faults.lab import Lab, read_loop_time
 from console.faults.platform import get_platform
+from console.faults.user_commands.command_kind import choose_command_kind
 from console.model.clients.builtin_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.fault_types import FAULTS
+from console.model.injections.user_command import COMMAND
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
@@ -46,6 +48,8 @@ def find_builtin_load(lab: Lab) -> InstanceFacts | None:
 
 def find_kind(lab: Lab, injection: Injection) -> FaultKind[Any, Any] | None:
     """Return the implementation that applies and reverts an injection, or None if the fault type is unknown."""
+    if injection.kind == COMMAND:
+        return choose_command_kind(lab)
     if any(is_load_run(target.container_id) for target in injection.targets):
         return BUILTIN_LOAD_KINDS.get(injection.kind)
     kind = get_platform(lab).kinds.get(injection.kind)

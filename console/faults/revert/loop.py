@@ -46,6 +46,7 @@ class RevertLoop:
     def __init__(
         self, lab: Lab, db: Database, registry: Registry, audit: AuditTrail, owner: str, pace: RevertPace | None = None
     ) -> None:
+        lab.folder = lab.folder or db.path.parent
         self._lab = lab
         self._db = db
         self._registry = registry

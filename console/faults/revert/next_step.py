@@ -6,6 +6,8 @@ from enum import Enum, auto
 
 from console.model.fault import Injection, InjectionState
 from console.model.fault_types import FAULTS
+from console.model.fault_types.command import COMMAND_FAULT
+from console.model.injections.user_command import COMMAND
 
 from .moment import Moment
 from .undo_choice import PERIOD_S, Choice, Facts, Trigger, choose_undo, find_end_reason
@@ -43,7 +45,7 @@ def find_next_step(injection: Injection, now: Moment, facts: Facts) -> tuple[Ste
 
 
 def _choose_stuck_step(injection: Injection) -> Step | None:
-    fault = FAULTS.get(injection.kind)
+    fault = COMMAND_FAULT if injection.kind == COMMAND else FAULTS.get(injection.kind)
     if not injection.undo or fault is None:
         return None
     if fault.destroys_data or injection.is_undo_accepted:  # Another undo would restart servers that keep crashing.

@@ -9,6 +9,7 @@ from console.faults.other_users.marker_evidence import is_up
 from console.faults.other_users.markers import Marker, read_markers
 from console.model.fault import Injection, InjectionState
 from console.model.fault_types import FAULTS
+from console.model.injections.user_command import COMMAND
 from console.model.platform import PlatformError
 
 from .moment import read_moment
@@ -32,7 +33,9 @@ async def read_facts(lab: Lab, injection: Injection, trigger: Trigger) -> Facts:
 
 async def is_same_lab(lab: Lab, injection: Injection) -> bool:
     """Return False if the injection's lab can be reached only from its own host. Raises PlatformError."""
-    return not read_moment().is_elsewhere(injection) or await lab.is_same_on_other_hosts()
+    if not read_moment().is_elsewhere(injection):
+        return True
+    return injection.kind != COMMAND and await lab.is_same_on_other_hosts()  # A command's processes are on its host.
 
 
 async def has_nothing_to_start(lab: Lab, injection: Injection) -> bool:

@@ -23,10 +23,13 @@ from console.faults.target_selection import (
     select_sides,
     select_targets,
 )
+from console.faults.user_commands.command_kind import build_command_target
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, InjectionRequest
+from console.model.fault_types.command import COMMAND_FAULT
 from console.model.health.component_health import list_unconfirmed
+from console.model.injections.user_command import COMMAND
 from console.model.servers.locations import apply_hierarchy
 from console.model.servers.placement import RegionPeers
 from console.model.vocabulary import FaultType
@@ -100,14 +103,19 @@ class GuardInputReader:
         located_cluster = apply_hierarchy(cluster, placement)
         is_builtin_load = isinstance(kind, BuiltinLoadKind)
         instances = self._substitute_builtin_load(lab_instances) if is_builtin_load else lab_instances
-        if request.servers:
-            targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.targets]
+        is_command = kind.spec.kind == COMMAND
+        if is_command:
+            targets = [build_command_target(self._lab, instances)]
             far_side = list[InstanceFacts]()
+            domain = ""
+        elif request.servers:
+            targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.targets]
+            far_side = []
             domain = request.selector
         else:
             targets, far_side = _resolve_selector(kind, request, instances, located_cluster, lookup, rng)
             domain = "" if far_side else find_selected_domain(request.selector, targets, instances, located_cluster)
-        if is_builtin_load:
+        if is_builtin_load or is_command:
             availability = general_availability
         else:
             availability = await self._check_on_target_hosts(kind, request, targets, general_availability)
@@ -143,7 +151,7 @@ class GuardInputReader:
             domain=domain,
             exceed_limit=request.exceed_limit and request.limit is None,
             alongside=request.alongside,
-            specs={name: each.spec for name, each in self._kinds.items()},
+            specs={name: each.spec for name, each in self._kinds.items()} | {COMMAND: COMMAND_FAULT},
         )
         return self._add_latest_state(guard_input, claims, cluster, now)
 

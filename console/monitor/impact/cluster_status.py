@@ -41,6 +41,7 @@ from console.model.health.region_health import RegionHealth, evaluate_regions
 from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.diagnosis import SEVERITIES, Diagnosis
 from console.model.incidents.incident import Incident
+from console.model.injections.user_command import COMMAND
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.state_value import StateValue
@@ -198,7 +199,7 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
 
 def _is_in_force(incident: Incident, view: View) -> bool:
     # A restart is complete when its call returns. After that, the console only waits for the server to come up.
-    active = (record for record in view.fault_records if record.is_active and record.kind in FAULTS)
+    active = (record for record in view.fault_records if record.is_active and record.kind in (*FAULTS, COMMAND))
     return any(record.has_incident(incident.id) and not record.is_momentary for record in active)
 
 

@@ -9,6 +9,7 @@ from console.model.fault import Injection
 from console.model.incidents.correct_diagnosis import is_correct_diagnosis
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord
+from console.model.injections.user_command import COMMAND
 from console.model.vocabulary import FaultType, Trait
 from console.monitor.diagnose.confidence import SURE_CONFIDENCE
 from console.monitor.diagnose.pipeline import DiagnosedIncident
@@ -78,7 +79,7 @@ def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: Inj
 
     # An injection with no effect must not claim a later failure whose cause the platform reported.
     is_later_fact = bool(incident.facts) and incident.began > injection.called + ONSET_TOLERANCE_S
-    is_expected = is_first if injection.is_hidden else is_correct
+    is_expected = is_first if injection.is_hidden or injection.kind == COMMAND else is_correct
     return is_expected or not is_later_fact
 
 

@@ -14,6 +14,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incidents.correct_diagnosis import is_usually_invisible
 from console.model.incidents.incident import DetectionSource, Finding
 from console.model.injections.fault_record import FaultRecord
+from console.model.injections.user_command import COMMAND
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.apps.app_text import MAX_NAMED_APPS, list_stalled, list_unaffected
@@ -78,6 +79,8 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
 def _describe_injection(injection: Injection, record: FaultRecord) -> str:
     if injection.is_hidden:
         text = HIDDEN_TITLE
+    elif injection.kind == COMMAND:
+        text = record.title
     else:
         text = f"{injection.kind} on {injection.place}"
         if injection.host and not injection.domain:
@@ -247,6 +250,8 @@ def describe_result(record: FaultRecord) -> tuple[str, str]:
         return f"missed: {record.title} was not detected by any source", "warn"
     began_before_session = record.before
     detection = "detected" if began_before_session else f"detected in {record.detected - record.began:.1f}s"
+    if not record.is_misdiagnosed and record.kind == COMMAND:  # Only its author knows what it does.
+        return f"{detection}, diagnosed as {diagnosis.fault}", "good"
     if not record.is_misdiagnosed:
         return f"{detection}, correctly diagnosed", "good"
     if diagnosis.fault == FaultType.UNKNOWN:

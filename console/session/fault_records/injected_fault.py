@@ -10,6 +10,7 @@ from msgspec import Struct
 from console.model.fault import HIDDEN_TITLE, Injection
 from console.model.fault_types import FAULTS, LOAD_FAULTS
 from console.model.incidents.correct_diagnosis import list_valid_components
+from console.model.injections.user_command import COMMAND
 
 MAX_NAMED_TARGETS = 2
 
@@ -44,6 +45,8 @@ class InjectedFault(Struct, frozen=True):
         """The fault type and its targets."""
         if self.first.is_hidden:
             return HIDDEN_TITLE
+        if self.first.kind == COMMAND:
+            return f"{self.first.program} {COMMAND}".strip()
         if len(self.injections) > MAX_NAMED_TARGETS and not self.first.domain:
             return f"{self.first.kind} {len(self.injections)} servers"
         places = dict.fromkeys(each.place for each in self.injections)  # unique, in call order
@@ -94,7 +97,7 @@ class InjectedFault(Struct, frozen=True):
 
 
 def list_affected_components(injection: Injection) -> set[str] | None:
-    """Return the components where an injection can cause symptoms, or None for load faults and hidden faults."""
-    if injection.kind in LOAD_FAULTS or injection.is_hidden:
+    """Return the components where an injection can cause symptoms, or None if they can appear anywhere."""
+    if injection.kind in (*LOAD_FAULTS, COMMAND) or injection.is_hidden:
         return None
     return list_valid_components(injection.kind, injection.component) | set(injection.far_side)

@@ -13,6 +13,7 @@ from console.model.incidents.correct_diagnosis import find_answer_word, is_corre
 from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.incidents.incident import DetectionSource
 from console.model.injections.fault_record import FaultRecord, RecordedIncident
+from console.model.injections.user_command import COMMAND
 from console.model.vocabulary import FaultType
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.diagnose.signatures import load_signatures
@@ -78,7 +79,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     signatures = load_signatures()
     diagnosed_word = best.diagnosis.fault if best is not None else ""
     signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
-    is_sql_outage = not record.injections and best is not None and best.diagnosis.sql is not None
+    is_sql_outage = record.kind in ("", COMMAND) and best is not None and best.diagnosis.sql is not None
 
     is_misdiagnosed = False
     if best is not None:
@@ -126,7 +127,7 @@ def _rank_incident(diagnosed: DiagnosedIncident, kind: str) -> tuple[bool, bool,
 
 def is_named(diagnosis: Diagnosis, kind: str) -> bool:
     """Return whether a diagnosis names the injected fault, or any cause if the fault type is not known."""
-    if kind in ("", HIDDEN_NAME):
+    if kind in ("", HIDDEN_NAME, COMMAND):
         return diagnosis.fault != FaultType.UNKNOWN
     # A quorum loss after several failures is followed by the cause of the last one.
     is_last_failure = bool(diagnosis.hypotheses) and bool(diagnosis.hypotheses[0].locations)

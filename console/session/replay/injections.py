@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from console.model.fault import DOMAIN, FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
+from console.model.fault import DOMAIN, FAR_SIDE, SAME_REQUEST_S, TITLE, Injection, InjectionState, Target
 from console.model.fault_types import FAULTS
 from console.model.observation import Observation
 from console.monitor.observe.record_truth import RecordedInjection, list_injections
@@ -146,8 +146,7 @@ def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, 
     undo: dict[str, object] = {}
     if isinstance(far_side := details.get(FAR_SIDE), list):
         undo[FAR_SIDE] = [_read_name(each) for each in far_side]
-    if domain := details.get(DOMAIN):
-        undo[DOMAIN] = _read_name(domain)
+    undo |= {key: _read_name(details[key]) for key in (DOMAIN, TITLE, "program") if details.get(key)}
     return Injection(
         id=name,
         lab="",

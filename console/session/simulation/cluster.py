@@ -17,6 +17,7 @@ from console.sim.application import SimulatedApplication, WorldCall
 from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from console.sim.physics.sql.layer import SQL_ENDPOINT
 from console.sim.sql_driver import SimulatedConnection, WorldRunner
+from console.sim.sql_outages import set_outage
 from console.util.structs import replace
 
 if TYPE_CHECKING:
@@ -67,7 +68,11 @@ def connect_world(resources: SessionResources, call: WorldCall, run: WorldRunner
     async def tune_stores(raft: RaftSettings) -> None:
         await call(lambda world: world.tune_stores(raft))
 
+    async def set_simulated_outage(outage: str, is_active: bool) -> None:
+        await call(partial(set_outage, outage, is_active=is_active))
+
     assert resources.actor is not None
     resources.actor.lab.connect_simulated_sql = partial(SimulatedConnection.open, run)
+    resources.actor.lab.set_simulated_outage = set_simulated_outage
     resources.simulate_application = build_application
     resources.tune_simulator = tune_stores

@@ -258,7 +258,7 @@ def name_injection(injection: Injection) -> Line:
     """Return an injection's marker, fault type and target."""
     if injection.is_hidden:
         return line((f"◆ {HIDDEN_TITLE}", "act"))
-    place = injection.component if injection.domain and injection.state.stuck else injection.place
+    place = injection.component if injection.domain and injection.state.stuck else injection.program or injection.place
     return line((f"◆ {injection.kind}", "act"), (f" {place}", "strong"))
 
 
