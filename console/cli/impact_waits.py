@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from console.model.clients.traffic_source import has_tidb
 from console.model.sql.app_traffic import SLOW_POLL_S
+from console.monitor.impact.apps.app_state import find_monitoring_problem
 from console.monitor.impact.thresholds import HOLD_S, MIN_BASELINE_SAMPLES
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ def has_sql_baseline(view: View) -> bool:
     apps = cluster.apps
     if not has_tidb(cluster):
         return True
-    if cluster.sql.login_problem or apps.latest.problem:
+    if find_monitoring_problem(cluster):
         return bool(view.impact.baseline_ops) or view.now >= SQL_BASELINE_S
     return apps.counted_at - apps.counted_since >= SQL_BASELINE_S
 

@@ -97,7 +97,7 @@ COMMANDS_BY_SECTION = {
         "drill": (IN_EXTRA, "Practice diagnosing faults on the simulator."),
         "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
         "synth": (IN_EXTRA, "Summarize a run or discussion: contradictions, decision."),
-        "report": ("cli.commands.period_report:report", "Print a Markdown report for a period."),
+        "report": ("cli.commands.period_report:report", "Report on a period or a session."),
         "kpi": ("cli.commands.period_report:kpi", "Print KPIs."),
         "bot": (IN_EXTRA, "Set up Discord and Slack slash commands."),
         "catalogue": (IN_EXTRA, "Test the console against known cluster failure modes."),

@@ -15,6 +15,7 @@ from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experime
 from console.model.incidents.correct_diagnosis import format_answer_word
 from console.model.injections.refusal_code import RefusalCode
 from console.model.servers.election_advice import ElectionSettings
+from console.monitor.impact.stall_advice import advise_on_tso_stall
 from console.util.formatting import compact_units
 from console.util.structs import replace
 
@@ -22,7 +23,7 @@ from . import criteria
 from .criterion_metrics import OUTAGE_METRIC, RunMeasures
 from .fault_evidence import list_fault_doubts
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
-from .hardening import advise_on_tso_stall, list_advice
+from .hardening import list_advice
 from .outage import describe_outage, list_tool_failures, state_outage, summarize_outage
 from .run_conditions import describe_blindness
 from .run_state import RunState

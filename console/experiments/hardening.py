@@ -12,10 +12,8 @@ from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.model.servers.election_advice import (
     ElectionSettings,
     advise_on_leases,
-    format_range,
-    recommend_for_pd,
-    recommend_for_stores,
 )
+from console.monitor.impact.stall_advice import advise_on_stall
 from console.monitor.impact.thresholds import MAX_TRICKLE_S
 
 from .outage import find_outage
@@ -48,7 +46,6 @@ _ADVICE_BY_METRIC = {
 }
 
 _ELECTION_METRICS = ("throughput_min", "write_gap", "outage")
-_TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
 _DATA_SUGGESTION = Suggestion(
     cause="start with the verify output",
     fix="if writes are duplicated, make retries idempotent; if they are lost, acknowledge only after the commit; "
@@ -67,7 +64,7 @@ def list_advice(
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     if state.failed_verification is not None:
         recommendations.append(str(advise_on_data(state.failed_verification)).removesuffix("."))
-    stall_advice = _advise_on_stall(_find_stall(impact), elections)
+    stall_advice = advise_on_stall(_find_stall(impact), elections)
     by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
@@ -89,7 +86,7 @@ def list_advice(
 def advise_on_outage(impact: ImpactSummary, elections: ElectionSettings) -> list[str]:
     """Return advice on shortening the outage or slowdown, or an empty list if there was none."""
     if (outage := _find_stall(impact)) is not None:
-        return [_advise_on_stall(outage, elections)]
+        return [advise_on_stall(outage, elections)]
     return [_ADVICE_BY_METRIC["throughput"]] if impact.select(ImpactType.DEGRADED) else []
 
 
@@ -97,40 +94,6 @@ def _find_stall(impact: ImpactSummary) -> ImpactPeriod | None:
     """Return the outage that an election may explain. A lasting drop in throughput has another cause."""
     outage = impact.find_longest(ImpactType.STALLED) or find_outage(impact)
     return None if outage and outage.type is ImpactType.DEGRADED and outage.seconds > MAX_TRICKLE_S else outage
-
-
-def _advise_on_stall(outage: ImpactPeriod | None, elections: ElectionSettings) -> str:
-    """Return advice on a stall. New election settings are recommended only if the current ones explain it."""
-    store = elections.slowest_store
-    if store is None:
-        return "a stall after a store failure lasts one election; `chaos-console experiment tune` tests shorter ones"
-    timeout = format_range(store.min_election_s, store.max_election_s)
-    if outage is not None and outage.longest_gap_s > store.max_outage_s:
-        return (
-            f"the stall outlasted the election timeout ({timeout}), so shorter elections would not end it: check that "
-            "each region keeps a quorum that clients can reach"
-        )
-    if outage is not None and outage.seconds < store.min_outage_s:
-        return (
-            f"the stall was shorter than the election timeout ({timeout}): check the client's retry and backoff times"
-        )
-    recommendation = recommend_for_stores(elections)
-    if recommendation is None:
-        return f"elections are already short ({timeout}): have clients retry for longer than that"
-    return f"{recommendation.describe()}. {_TUNE_HINT}"
-
-
-def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> list[str]:
-    """Recommend PD settings that shorten a transaction stall, if a PD failover explains it."""
-    pd = elections.pd
-    recommendation = recommend_for_pd(elections)
-    if pd is None or recommendation is None:
-        return []
-    # A PD leader that was not also the etcd leader is replaced as soon as its lease expires.
-    matches_failover = pd.effective_lease_s <= (stall_s or 0.0) <= pd.max_outage_s
-    if not matches_failover:
-        return []
-    return [f"{recommendation.describe()}. {_TUNE_HINT}"]
 
 
 def _advise_on_run_outage(state: RunState, given_advice: Sequence[str], elections: ElectionSettings) -> list[str]:

@@ -164,7 +164,9 @@ class Actor(LabControl):
                 await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
             if injections[0].program:
                 audit_fields["program"] = injections[0].program
-            await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
+            await self.record_action(
+                "inject", **audit_fields, ids=ids, targets=targets, simulated=self.lab.is_simulated
+            )
 
             errors = await self._applier.apply_all(injections, kill_switch.is_set)
             if errors:

@@ -79,7 +79,7 @@ def list_outages(histories: Iterable[History], until: float, faults: Sequence[Fa
 def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: float) -> Iterator[UnplannedOutage]:
     """Yield the ticket's occurrences, except those that its history marks as injected."""
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
-    for start, *later_entries in _split_history(entries):
+    for start, *later_entries in split_history(entries):
         if any(entry.what == TicketEvent.INJECTED for entry in later_entries):
             continue
         ended_at = until
@@ -105,7 +105,7 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
         )
 
 
-def _split_history(entries: Sequence[TicketEntry]) -> list[list[TicketEntry]]:
+def split_history(entries: Sequence[TicketEntry]) -> list[list[TicketEntry]]:
     """Split a ticket's history into occurrences, each beginning with the entry that opened or reopened the ticket."""
     occurrences: list[list[TicketEntry]] = []
     for entry in entries:

@@ -6,7 +6,7 @@ Building trees instead of strings ensures that untrusted text is never interpret
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import groupby
 from xml.etree.ElementTree import Element
 
@@ -82,6 +82,14 @@ def build_element(tag: str, /, *content: Element | str | None, **attributes: obj
         elif part:
             element.text = (element.text or "") + _clean_text(part)
     return element
+
+
+def rewrite_text(root: Element, rewrite: Callable[[str], str]) -> Element:
+    """Change all text in a tree, and return the tree."""
+    for element in root.iter():
+        element.text = element.text and rewrite(element.text)
+        element.tail = element.tail and rewrite(element.tail)
+    return root
 
 
 def _clean_text(value: object) -> str:

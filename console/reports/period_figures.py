@@ -41,6 +41,7 @@ from console.util.formatting import pluralize
 from console.util.markdown import build_table
 from console.util.structs import replace
 
+from .findings import DEMO_TYPE, RUN_FACTS
 from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
 
 TARGET_PASSED = 80.0  # percent of the attempts
@@ -58,7 +59,6 @@ _USES = {
     "chat": "chat order",
     "notarised": "seal",
 }
-DEMO_TYPE = "demo"
 
 
 def count_people(since: float, until: float, logins: Sequence[LoginHour], attempts: Sequence[Attempt]) -> list[Kpi]:
@@ -251,7 +251,7 @@ async def load_period_figures(
         lookback_s: Also load the outages of this many seconds before the period.
     """
     histories = await list_histories(db, since - lookback_s, until, mode)
-    listed_runs = [r for r in await runs.list_run_summaries(db, since, until, fact="advice") if r.mode == mode]
+    listed_runs = [r for r in await runs.list_run_summaries(db, since, until, facts=RUN_FACTS) if r.mode == mode]
     experiment_runs = [r for r in listed_runs if r.type != DEMO_TYPE]
     # A ticket may have begun long before the period, and a fault affects the whole minute in which it ends.
     starts = (min([ticket.began_wall, *(entry.at_wall for entry in entries)]) for ticket, entries in histories)

@@ -1,4 +1,4 @@
-"""Builds a period's Markdown report of experiments, findings and recommendations, and its outage chart.
+"""Builds the Markdown report of a period or a session, with its faults, outages and findings, and the outage chart.
 
 The report's text calls an `UnplannedOutage` an incident.
 """
@@ -13,11 +13,19 @@ from string.templatelib import Template
 
 from msgspec import Struct
 
+from console.model.experiment import Status
+from console.model.results.disruption import ReportFinding, SessionLog
+from console.model.results.scenario_history import group_results
+from console.model.results.verdict import judge
 from console.model.session.listed_rows import Kpi
+from console.model.view import Mode
 from console.storage.runs import StoredRun
-from console.util.formatting import format_utc_date, pluralize
-from console.util.markdown import build_list, build_table, join_lines, render_page
+from console.util.formatting import format_utc, format_utc_date, join_words, pluralize
+from console.util.markdown import build_list, build_table, join_blocks, join_lines, render_page
 
+from .comparison import name_group
+from .disruption_text import EventReport, describe_length, describe_origin, list_facts
+from .findings import MAX_ADVICE, list_run_advice, list_run_findings, split_findings
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
 
@@ -30,9 +38,8 @@ _TOP_MARGIN = 40
 _BOTTOM_MARGIN = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
-MAX_ADVICE = 12
-SIMULATED_HINT = t"Simulated incidents are excluded; see `chaos-console report weekly --sim`."
-_SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
+MAX_SOURCES = 5
+SIMULATED_HINT = t"Simulated incidents are not counted here; see `chaos-console report weekly --sim`."
 
 
 class ReportPeriod(Struct, frozen=True):
@@ -94,6 +101,8 @@ def build_period_report(
     period: ReportPeriod,
     outages: Sequence[UnplannedOutage] = (),
     *,
+    events: EventReport | None = None,
+    findings: Sequence[ReportFinding] | None = None,
     previous_outages: Sequence[UnplannedOutage] | None = None,
     demo_count: int = 0,
     missed_targets: Sequence[Kpi] = (),
@@ -101,22 +110,80 @@ def build_period_report(
     """Return the Markdown report for a period, which may have no runs.
 
     Args:
+        events: If given, every fault and outage is listed in order, instead of only the worst unplanned ones.
+        findings: By default, those of `runs`.
         previous_outages: The previous period's outages, or None to omit the comparison.
-        demo_count: The number of demos, which are excluded from all other counts.
+        demo_count: The number of demos, which are excluded from the run counts.
     """
-    findings = [*_list_findings(run) for run in runs]
+    findings = list_run_findings(runs) if findings is None else findings
     actions = _list_actions(runs, outages)
+    incidents = [t"## Incidents", list_incidents(outages, period.data_end) if outages else t"none"]
     return render_page(
         *_build_header(runs, period, len(findings), missed_targets),
         t"## Summary",
+        t"" if events is None else _summarize_events(events),
         *_build_summary(runs, period, outages, previous_outages, demo_count),
-        t"## Incidents",
-        list_incidents(outages, period.data_end) if outages else t"none",
-        t"## Critical Findings",
-        build_list(findings) if findings else t"none",
+        *(incidents if events is None else _list_events(events)),
+        *_list_findings(findings),
         t"## Recommendations",
         build_list(t"[ ] {action}" for action in actions) if actions else t"none",
+        *(() if events is None else _list_blind_spots(events)),
     )
+
+
+def build_session_report(events: EventReport, session: SessionLog) -> str:
+    """Return the Markdown report for one session."""
+    facts = (
+        t"Session: {session.id}",
+        t"Cluster: {session.project} ({session.mode})",
+        t"Period: {format_utc(events.since)} to {format_utc(events.until)}",
+    )
+    return render_page(
+        t"# Resilience report",
+        build_list(facts),
+        _summarize_events(events),
+        *_list_events(events),
+        *_list_findings(events.findings),
+        *_list_blind_spots(events),
+    )
+
+
+def _summarize_events(events: EventReport) -> Template:
+    summary = join_lines(t"{events.summarize()}.", *(t"{text}" for text in events.list_caveats()))
+    tests = (t"{name_group(group)}: {judge(group).headline}" for group in group_results(events.tests))
+    return join_blocks(summary, build_list(tests))
+
+
+def _list_events(events: EventReport) -> list[Template]:
+    items = []
+    for each in events.disruptions:
+        cluster = "" if events.session else f"{each.project}{' (simulated)' if each.mode == Mode.SIMULATED else ''}"
+        tickets = f"ticket {join_words(each.tickets)}" if each.tickets else ""
+        labels = (format_utc(each.began_wall), cluster, describe_origin(each), describe_length(each), tickets)
+        facts = (t"  - {label}: {text}" for label, text in list_facts(each))
+        items.append(join_lines(t"**{each.heading}**: {', '.join(filter(None, labels))}", *facts))
+    notes = [t"## Other notes", build_list(t"{format_utc(each.at_wall)}: {each.text}" for each in events.notes)]
+    return [t"## Faults and outages", build_list(items) if items else t"none", *(notes if events.notes else ())]
+
+
+def _list_findings(findings: Sequence[ReportFinding]) -> list[Template]:
+    still_open, fixed = (
+        build_list(map(_describe_finding, group)) if group else t"none" for group in split_findings(findings)
+    )
+    return [t"## Open findings", still_open, t"## Fixed findings", fixed]
+
+
+def _describe_finding(finding: ReportFinding) -> Template:
+    sources = f" ({', '.join(finding.sources[-MAX_SOURCES:])})" if finding.sources else ""
+    return join_lines(
+        t"**{finding.severity}**: {finding.title}{sources}: {finding.problem}",
+        *([t"  - {finding.status}"] if finding.status else ()),
+        *(t"  - [ ] {advice.format_next_step()}" for advice in finding.advice),
+    )
+
+
+def _list_blind_spots(events: EventReport) -> list[Template]:
+    return [t"## What the console cannot see", build_list(events.list_blind_spots())]
 
 
 def _build_header(
@@ -153,7 +220,7 @@ def _build_summary(
     if shows_simulated_hint:
         lines.append(SIMULATED_HINT)
     if demo_count:
-        lines.append(t"{pluralize(demo_count, 'demo')} excluded from all counts.")
+        lines.append(t"{pluralize(demo_count, 'demo')} excluded from the run counts.")
     response = describe_response(outages, period.data_end) if outages else t""
     return [join_lines(*lines), response, _build_experiment_table(runs)]
 
@@ -201,20 +268,11 @@ def _format_range(values: Sequence[float | None]) -> str:
     return f"{low:.1f}" if high - low < 0.05 else f"{low:.1f} to {high:.1f}"
 
 
-def _list_findings(run: StoredRun) -> list[Template]:
-    if run.rollback != "COMPLETE":
-        severity = _SEVERITY_BY_ROLLBACK[run.rollback]
-        return [t"**{severity}**: {run.experiment} ({run.id}): rollback {run.rollback}: {run.why}"]
-    if run.status == "HYPOTHESIS_REJECTED":
-        return [t"**high**: {run.experiment} ({run.id}): {run.why}"]
-    return []
-
-
 def _list_actions(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage]) -> list[str]:
-    """Return action items for run recommendations, recurring outages and tickets without notes."""
+    """Return action items that belong to no finding: from each experiment's latest run, and for unplanned outages."""
     advice: dict[str, list[str]] = {}
-    for run in runs:
-        for text in _list_advice(run):
+    for run in {(run.experiment, run.mode): run for run in runs}.values():
+        for text in () if run.status == Status.REJECTED else list_run_advice(run):
             advice.setdefault(text, [])
             if run.experiment not in advice[text]:
                 advice[text].append(run.experiment)
@@ -229,13 +287,3 @@ def _list_actions(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage])
     if tickets_without_notes:
         actions.append(f"document the lessons learned from {', '.join(tickets_without_notes[:5])}")
     return actions[:MAX_ADVICE]
-
-
-def _list_advice(run: StoredRun) -> list[str]:
-    """Return a run's recommendations. Older runs have none stored, so fall back to describing their finding."""
-    advice = run.facts.get("advice")
-    if isinstance(advice, list) and advice:
-        return [str(text) for text in advice[:MAX_ADVICE]]
-    if _list_findings(run):
-        return [f"{run.experiment}: {run.why}"]
-    return []

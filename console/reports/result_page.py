@@ -19,7 +19,9 @@ from console.storage.runs import StoredRun
 from console.util.formatting import compact_units, format_quantity
 from console.util.structs import replace
 
+from . import event_page
 from .campaign_report import get_exit_code, list_spending
+from .disruption_text import EventReport
 from .markup import OwnText
 from .markup import build_element as tag
 from .result_article import build_article, build_badge, build_section, build_table, build_verdict
@@ -55,6 +57,11 @@ def build_page(results: Results) -> str:
 def build_test_page(tests: Sequence[Checklist], problem: str = "") -> str:
     """Return the HTML page of one or more cluster tests and app tests."""
     return _format_page(TITLE, build_sign_off(tests, problem))
+
+
+def build_event_page(report: EventReport) -> str:
+    """Return the HTML page of a period or a session."""
+    return _format_page(event_page.TITLE, event_page.build_event_article(report))
 
 
 def _format_page(title: str, *articles: Element | None) -> str:

@@ -22,6 +22,7 @@ from console.util.structs import replace
 
 from .comparison import ARROW, get_task, join_cells, list_titles, list_unselected, name_group
 from .markup import build_element as tag
+from .markup import rewrite_text
 from .result_article import (
     TONES,
     TableRow,
@@ -75,22 +76,22 @@ def build_sign_off(results: Sequence[Checklist], problem: str = "") -> Element:
         untested and f"{pluralize(len(untested), 'scenario')} did not run in at least one test; see “Not tested”.",
         problem and format_sentence(f"the command did not finish: {problem}"),
     )
-    overview = [(name_group(group), _build_group_verdict(judge(group))) for group in groups]
     article = tag(
         "article",
         tag("p", f"Chaos Console {__version__} · {format_utc(max(e.began_wall for e in results))}", class_="origin"),
         tag("h1", TITLE),
         tag("p", _METHOD),
         build_verdict(TONES[verdict.status], verdict.headline, *(tag("p", str(text)) for text in caveats if text)),
-        build_section("Tests", build_table((), overview, "runs")) if len(groups) > 1 else None,
+        build_section("Tests", build_test_overview(groups)) if len(groups) > 1 else None,
         *(part for group in groups for part in _build_group(group)),
         *_build_appendix(groups),
         class_="sign-off",
     )
-    for element in article.iter():
-        element.text = element.text and hide_directories(element.text)
-        element.tail = element.tail and hide_directories(element.tail)
-    return article
+    return rewrite_text(article, hide_directories)
+
+
+def build_test_overview(groups: Sequence[Sequence[Checklist]]) -> Element | None:
+    return build_table((), [(name_group(group), _build_group_verdict(judge(group))) for group in groups], "runs")
 
 
 def _build_group_verdict(verdict: Verdict) -> Element:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime
 from collections.abc import Sequence
 from email.message import EmailMessage
@@ -13,18 +14,21 @@ from msgspec import Struct
 
 from console.model.experiment import Status
 from console.model.incidents.ticket import TicketState
+from console.model.results.checklist import Checklist
 from console.model.session.listed_rows import TrialOutcome
 from console.storage import Database, runs, trials, watch_log
+from console.storage.checklists import list_checklists
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
 from console.storage.watch_log import WatchedTime
 from console.util.formatting import format_utc_date, pluralize
 from console.util.markdown import build_list, build_table, render_page
 
+from .findings import DEMO_TYPE, list_run_findings
 from .incident_list import format_length, summarize_outages
 from .kpi import UnplannedOutage, sum_watched_seconds
 from .markup import format_plain_text
-from .period_figures import DEMO_TYPE, PeriodFigures, build_kpi_table
+from .period_figures import PeriodFigures, build_kpi_table
 from .period_report import ReportPeriod, build_period_report, draw_outage_chart
 
 WEEK_S = 7 * 86400.0
@@ -45,6 +49,7 @@ class WeekContext(Struct, frozen=True):
     runs: Sequence[StoredRun] = ()  # covers all trend weeks
     watched: Sequence[WatchedTime] = ()  # covers all trend weeks
     trials: Sequence[TrialResult] = ()  # the latest result for each failure mode
+    tests: Sequence[Checklist] = ()  # of this week, and their later reruns
 
 
 async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> WeekContext:
@@ -53,7 +58,9 @@ async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> Wee
     all_runs = await runs.list_run_summaries(db, since, week.until)
     watched_times = await watch_log.list_watched_times(db, since, week.until, (mode,))
     trial_results = await trials.list_results(db, 1)
+    tests, _ = await asyncio.to_thread(list_checklists, db.path.parent, week.since, week.until)
     return WeekContext(
+        tests=[test for test in tests if test.mode == mode],
         runs=[run for run in all_runs if run.mode == mode and run.type != DEMO_TYPE],
         watched=watched_times,
         trials=[results[-1] for results in trial_results.values()],
@@ -151,10 +158,13 @@ def build_text(
     period = ReportPeriod(
         figures.since, figures.until - 1, watched_s=figures.watched_s, is_simulated=figures.is_simulated
     )
+    tests = () if context is None else context.tests
+    own_ids = {run.id for run in figures.runs} | {test.id for test in tests if test.began_wall < figures.until}
     report = build_period_report(
         figures.runs,
         period,
         figures.outages,
+        findings=list_run_findings(figures.runs, tests, own_ids),
         previous_outages=earlier_outages,
         demo_count=figures.demos,
         missed_targets=figures.missed_targets,

@@ -103,6 +103,7 @@ async def open_on_lab(
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
         is_short=options.is_short,  # the command exits soon
+        is_inject_command=options.is_inject_command,
         monitors_sql=options.monitors_sql or not options.own,
         home=options.home,
         should_retry_login=options.should_retry_login,

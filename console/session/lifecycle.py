@@ -46,6 +46,8 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("preflight retries", _repeat_preflight(parts))
     if parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("tickets", parts.ticket_writer.run())
+    if parts.resources.db is not None:
+        parts.tasks.start("session log", parts.log.run())
     if has_sockets and parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("repositories", parts.repositories.run())
         parts.tasks.start("unsent alerts", parts.unsent_alerts.run())
@@ -82,6 +84,7 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     await parts.tasks.close(CLEANUP_TIMEOUT_S)
     await parts.sources.close()
     await parts.ticket_writer.close()
+    await parts.log.close()
     if resources.actor is not None:
         await resources.actor.revert_loop.aclose()
         await resources.actor.replace_watchdog()

@@ -12,6 +12,7 @@ from console.model.crash import Crash
 from console.model.fault import Revert
 from console.model.injections.fault_record import list_injected_since
 from console.model.observation import Observation
+from console.model.results.disruption import Origin
 from console.model.servers.election_settings import RaftSettings
 from console.model.session.session_api import AdvisorApi, Demo, ModelConsent, SessionApi
 from console.model.session.session_events import Noted
@@ -22,6 +23,7 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .game_master import remove_opinion
+from .history.session_log import Activity
 from .ingestion import Ingestion
 from .lifecycle import close_parts, start_background_tasks
 from .operations import Operations
@@ -123,6 +125,15 @@ class Session(SessionParts):
         is_testing = checklist is not None and checklist.is_running
         is_experimenting = experiment is not None and experiment.running
         return is_testing or is_experimenting or self._demo is not None
+
+    @property
+    def activity(self) -> Activity:
+        """What a fault that is injected now belongs to."""
+        if self._demo is not None:
+            return Activity(Origin.DEMO, is_presented=True)
+        if self.resources.is_inject_command:
+            return Activity(Origin.INJECT)
+        return Activity(Origin.RUN if self.has_run_in_progress else Origin.CONSOLE, self._is_presentation_mode)
 
     @property
     def is_closing(self) -> bool:

@@ -36,6 +36,7 @@ class Options(Struct, frozen=True):
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them
     guest: bool = False  # if another console holds the lab, the session is detached instead of read-only
     own: bool = False  # on close, revert only this session's injections
+    is_inject_command: bool = False  # reports tell its faults from those of tests, which also set `own`
     monitors_sql: bool = False  # log in and count apps despite `own`; tests do not, to keep the proxy's balancing
     checks_database: bool = True  # check the integrity of the whole file, which takes seconds with years of data
     record: bool = True

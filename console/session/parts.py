@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from console.faults.actor import Actor
 from console.model.cluster import Cluster
 from console.model.fault import Injection
+from console.model.injections.fault_record import FaultRecord
 from console.model.session.session_events import SessionEvent
 from console.model.view import Mode
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
@@ -31,6 +32,7 @@ from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
 from .history.flight_recorder import Recording
 from .history.lookups import Lookups
+from .history.session_log import SessionLogWriter
 from .history.ticket_writer import TicketWriter
 from .history.watch_feeds import RepositoryFeed, UnsentAlertFeed
 from .instance_details import ComponentInspector, UsageHistory
@@ -54,6 +56,7 @@ class SessionParts:
     timeline: Timeline
     sinks: Sinks
     ticket_writer: TicketWriter
+    log: SessionLogWriter  # of faults and outages, for reports
     sources: Sources
     reading: ReadingSupervisor  # runs the read probes
     sql_monitor: SqlMonitor
@@ -156,6 +159,10 @@ class SessionParts:
         if actor is None:
             return ()
         return tuple(self.operations.game_master.mask_secret(injection) for injection in actor.injections)
+
+    def list_records(self) -> tuple[FaultRecord, ...]:
+        self.update_records()
+        return self.tracker.records
 
     def update_records(self) -> None:
         """Update the fault records, and the timeline that shows them."""

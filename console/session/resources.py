@@ -73,6 +73,7 @@ class SessionResources:
     should_retry_login: bool = False
     follows_incidents: bool = True  # if False, incidents are diagnosed only on request, despite `diagnose.auto`
     is_short: bool = False  # short-lived, so read probes are not started
+    is_inject_command: bool = False
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[BuiltinLoadState]] = start_load_process
     application: ApplicationSettings | None = None

@@ -29,6 +29,7 @@ from .fault_records.tracker import FaultTracker
 from .foreign_fault_feed import ForeignFaultFeed
 from .history.evidence import holds_evidence
 from .history.lookups import Lookups
+from .history.session_log import SessionLogWriter
 from .history.ticket_writer import TicketWriter
 from .history.tickets import Tickets
 from .history.watch_feeds import RepositoryFeed, UnsentAlertFeed
@@ -51,8 +52,7 @@ def build_session(resources: SessionResources) -> Session:
 
     # Events
     def list_ticket_incidents() -> list[DiagnosedIncident]:
-        session.update_records()
-        return align_ended_incidents(pipeline.diagnosed, tracker.records)
+        return align_ended_incidents(pipeline.diagnosed, session.list_records())
 
     timeline = Timeline()
     tracker = FaultTracker(pipeline.impact_log)
@@ -60,6 +60,8 @@ def build_session(resources: SessionResources) -> Session:
     tickets = Tickets.create(resources)
     ticket_writer = TicketWriter(resources, tickets, list_ticket_incidents, tracker.find_record, sinks.emit)
     sinks.add_sink(ticket_writer)
+    log = SessionLogWriter(resources, tickets, lambda: session.list_records(), lambda: session.activity, sinks.emit)
+    sinks.add_sink(log)
     _connect_recording(resources, sinks)
     if actor is not None:
         actor.lab.wait_listeners.append(lambda text: sinks.emit(Noted(clock.now(), "console", text, "warn")))
@@ -161,13 +163,14 @@ def build_session(resources: SessionResources) -> Session:
             )
         )
 
-    session = Session(
+    session: Session = Session(
         resources=resources,
         changes=changes,
         tasks=tasks,
         timeline=timeline,
         sinks=sinks,
         ticket_writer=ticket_writer,
+        log=log,
         sources=sources,
         reading=ReadingSupervisor(resources, sources, feed),
         sql_monitor=sql_monitor,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,15 @@ def save_checklist(home: Path, checklist: Checklist) -> None:
 def list_checklist_files(home: Path) -> list[Path]:
     """Return the newest files. Their names start with the time."""
     return sorted((home / FOLDER).glob("*.json"), reverse=True)[:MAX_LISTED]
+
+
+def list_checklists(home: Path, since: float, until: float) -> tuple[list[Checklist], list[str]]:
+    """Return the cluster and app tests of a period and the next `MAX_LISTED`, and the errors of unreadable files."""
+    first, end = (time.strftime("%Y%m%dT%H%M%S", time.gmtime(max(0, t))) for t in (since, until))
+    paths = sorted(path for path in (home / FOLDER).glob("*.json") if path.name >= first)
+    stored = [read_checklist(path) for path in paths[: sum(path.name < end for path in paths) + MAX_LISTED]]
+    errors = [f"failed to read {FOLDER}/{e.id}.json: {e.summary.reason}" for e in stored if not e.mode and e.summary]
+    return [each for each in stored if each.mode and each.is_test], errors
 
 
 class _RecordUse(msgspec.Struct):

@@ -228,6 +228,11 @@ class Database:
         return bool(self._copy_reason)
 
     @property
+    def is_in_memory(self) -> bool:
+        """Whether `open_in_memory` created it, so that its session must leave no files."""
+        return self._lock is None and not self._is_copy
+
+    @property
     def unwritable(self) -> str:
         """The reason why the database cannot reliably be written to, or an empty string if it can.
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 import contextlib
 import json
 import time
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import pairwise
 from sqlite3 import Connection, Row
@@ -249,6 +250,45 @@ class Journal:
         sql = "SELECT state, at_wall, note FROM steps WHERE injection=? ORDER BY seq"
         steps = [_Step(*row) for row in await self._db.fetch_rows(sql, (injection_id,))]
         return steps + [_Step(each.state.value, each.at_wall, each.step_note) for each in changes if each.state]
+
+
+class PastInjection(NamedTuple):
+    """An injection whose platform call has started, with what its steps say."""
+
+    injection: Injection
+    was_applied: bool
+    ended_wall: float  # when its last revert began, or else its last state change
+    reason: str  # of that revert
+
+
+async def list_past_injections(
+    db: Database, since: float, until: float, ids: Sequence[str] = ()
+) -> list[PastInjection]:
+    """Return the injections of all labs that were active in a period, and those in `ids`. Raises StorageError."""
+    selection = (
+        "SELECT * FROM injections i WHERE id IN (SELECT value FROM json_each(?3)) OR (began_wall < ?2 AND"  # noqa: S608 - a constant
+        f" ({LIVE_CONDITION} OR began_wall >= ?1 OR (SELECT max(at_wall) FROM steps WHERE injection = i.id) >= ?1))"
+    )
+    rows = await db.fetch_rows(selection, (since, until, json.dumps(list(ids))))
+    steps_by_id = defaultdict[str, list[_Step]](list)
+    for injection_id, *step in await db.fetch_rows(
+        "SELECT injection, state, at_wall, note FROM steps WHERE injection IN (SELECT value FROM json_each(?))"
+        " ORDER BY injection, seq",
+        (json.dumps([row["id"] for row in rows]),),
+    ):
+        steps_by_id[injection_id].append(_Step(*step))
+    changes = JOURNAL_BACKLOG.read(db)
+    past = []
+    for row in rows:
+        steps = steps_by_id[row["id"]]
+        at_wall_by_state = {step.state: step.at_wall for step in steps}
+        if InjectionState.APPLYING in at_wall_by_state or InjectionState.APPLIED in at_wall_by_state:
+            injection = _apply_changes(_parse_injection(row), changes)
+            ended_wall = at_wall_by_state.get(InjectionState.REVERTING, steps[-1].at_wall)
+            past.append(
+                PastInjection(injection, InjectionState.APPLIED in at_wall_by_state, ended_wall, _find_reason(steps))
+            )
+    return past
 
 
 def _find_reason(steps: list[_Step]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from sqlite3 import Connection, Row
 from typing import Any, cast
 
@@ -142,15 +142,16 @@ async def list_runs(db: Database, since: float = 0.0, until: float = 1e12) -> li
 
 
 async def list_run_summaries(
-    db: Database, since: float = 0.0, until: float = 1e12, *, fact: str = ""
+    db: Database, since: float = 0.0, until: float = 1e12, *, facts: Sequence[str] = ()
 ) -> list[StoredRun]:
-    """Like `list_runs`, but omit the large journals. Only the entry `fact` of `facts` is kept. Raises StorageError."""
-    extract = """json_object('chaos-console', json_object(?3, json_extract(journal, '$."chaos-console".' || ?3)))"""
-    journal = f"CASE WHEN ?3 = '' THEN '{{}}' WHEN json_valid(journal) THEN {extract} ELSE journal END"
+    """Like `list_runs`, but omit the large journals, except for the named `facts`. Raises StorageError."""
+    pairs = ", ".join(f"""'{name}', json_extract(journal, '$."chaos-console".{name}')""" for name in facts)
+    extract = f"CASE WHEN json_valid(journal) THEN json_object('chaos-console', json_object({pairs})) ELSE journal END"
+    journal = extract if facts else "'{}'"
     rows = await db.fetch_rows(
         f"SELECT {_SUMMARY_COLUMNS}, {journal} AS journal FROM runs"  # noqa: S608 - ours
         " WHERE began_wall >= ?1 AND began_wall < ?2 ORDER BY began_wall, id",
-        (since, until, fact),
+        (since, until),
     )
     return [_parse_run(db, r) for r in rows]
 

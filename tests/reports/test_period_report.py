@@ -44,7 +44,7 @@ def test_report_has_counts_findings_and_actions() -> None:
     # Columns: experiment (escaped for Markdown), runs, confirmed, rejected, failed, detection (s), recovery (s).
     assert "| N-1 \\| x | 3 | 1 | 1 | 1 | 0.5 to 1.5 | 10.0 |" in text
     assert "**critical**: N-1 | x (r3): rollback PARTIAL: tikv1 &lt;did> not come back" in text
-    assert "- [ ] N-1 | x: errors <= 1% did not hold: 7%" in text
+    assert "- **high**: N-1 | x (r2): errors <= 1% did not hold: 7%" in text
 
 
 def test_report_lists_incident_impact_cause_and_lessons() -> None:

@@ -77,7 +77,7 @@ async def test_run_summary_keeps_the_requested_fact(db: Database, other_fact: fl
     journal = json.dumps({"chaos-console": {"advice": ["retry"], "outage_s": other_fact}})
     values = ["r1", *["x"] * 4, 1, *["x"] * 5, 1.0, 2.0, None, None, "x", journal]
     await db.execute(f"INSERT INTO runs VALUES ({', '.join('?' * len(values))})", values)
-    assert [run.facts["advice"] for run in await runs.list_run_summaries(db, fact="advice")] == [["retry"]]
+    assert [run.facts["advice"] for run in await runs.list_run_summaries(db, facts=["advice"])] == [["retry"]]
     assert [run.journal for run in await runs.list_run_summaries(db)] == [{}]
 
 

@@ -183,7 +183,7 @@ def inject(
         reverts_own_only=True,
         detaches_if_locked=True,
     )
-    options = replace(options, checks_database=False, monitors_sql=bool(should_watch))
+    options = replace(options, checks_database=False, is_inject_command=True, monitors_sql=bool(should_watch))
     configured = map(parse_condition, options.settings.safety.abort_if)
     needs_monitor = any(each.needs_monitoring for each in configured) and not (should_watch or dry_run)
     if needs_monitor and not abort_monitor.is_monitor():
@@ -339,7 +339,7 @@ class _TimelineWatcher:
     async def wait_for_baseline(self) -> None:
         """On a cluster with TiDB, wait for a baseline of the SQL clients, and warn if their apps are not measured."""
         from console.cli.impact_waits import SQL_BASELINE_TIMEOUT_S, has_sql_baseline
-        from console.cli.output.watched_impact import explain_uncounted_apps
+        from console.monitor.impact.apps.app_state import explain_uncounted_apps
 
         if not has_sql_baseline(self._session.view()):
             self._print_note("measuring the baseline of the SQL clients before injecting")

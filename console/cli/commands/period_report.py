@@ -6,6 +6,7 @@ import datetime
 import re
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -18,18 +19,26 @@ from console.cli.output.help_text import CommandGroup
 from console.cli.output.result_output import find_route, send_report
 from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
+from console.reports.disruption_text import EventReport
+from console.reports.findings import DEMO_TYPE
 from console.reports.markup import format_plain_text
-from console.reports.period_figures import DEMO_TYPE, PeriodFigures, build_kpi_table, load_period_figures
-from console.reports.period_report import ReportPeriod, build_period_report, draw_outage_chart
+from console.reports.period_figures import PeriodFigures, build_kpi_table, load_period_figures
+from console.reports.period_report import ReportPeriod, build_period_report, build_session_report, draw_outage_chart
+from console.reports.result_page import build_event_page
 from console.reports.weekly_email import LOOKBACK_S, WeekContext, load_week_context
+from console.session.history.event_report import load_period_report, load_session_report
+from console.settings import get_state_dir
 from console.storage import Database
-from console.storage.runs import StoredRun, list_run_summaries
+from console.storage.session_logs import list_session_ids, read_session_log
 from console.util.markdown import render_page
+from console.util.safe_output import clean_line
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
 DAY_S = 86400.0
 STDOUT_PATH = "-"
+MAX_LISTED_SESSIONS = 3
+_RELATIVE_DAYS = ("today", "yesterday")
 
 
 class Window(click.ParamType[float]):
@@ -93,48 +102,108 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
 
 
 @click.group(cls=CommandGroup, invoke_without_command=True)
-@click.option("--from", "since", metavar="YYYY-MM-DD", help="Start date (UTC).")
-@click.option("--to", "until", metavar="YYYY-MM-DD", help="End date (UTC), inclusive.")
+@click.option("--from", "since", metavar="DAY", help="First day (UTC): YYYY-MM-DD, today or yesterday.")
+@click.option("--to", "until", metavar="DAY", help="Last day (UTC), inclusive. Default: the first day.")
+@click.option("--session", metavar="ID", help="Report on one session instead: last, its ID, or its recording.")
+@click.option("--html", type=UserPath(dir_okay=False, path_type=Path), help="Also write the report as an HTML page.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.pass_context
-def report(ctx: click.Context, since: str | None, until: str | None) -> int:
-    """Print a Markdown report for a period.
+def report(
+    ctx: click.Context, since: str | None, until: str | None, session: str | None, html: Path | None, as_json: bool
+) -> int:
+    """Report on a period or a session. Lists every fault and outage with its impact on each app, and the open and
+    fixed findings.
 
     \b
     Examples:
+      chaos-console report --from yesterday --html game-day.html
+      chaos-console report --session last
       chaos-console report --from 2026-01-01 --to 2026-01-31
       chaos-console report weekly --out week.eml
       chaos-console report weekly --route board        send to an [[alerts]] route
     """
     if ctx.invoked_subcommand is not None:
+        if session is not None or html is not None or as_json:
+            raise CommandError("--session, --html and --json do not apply to `report weekly`", ExitCode.USAGE)
         return ExitCode.OK
 
-    if since is None or until is None:
-        raise CommandError("report requires --from and --to, or `weekly`", ExitCode.USAGE)
+    if session is not None and (since is not None or until is not None):
+        raise CommandError("use either --session, or --from and --to", ExitCode.USAGE)
+    if session is not None:
+        events, build_text = _load_session(session)
+    elif since is not None:
+        events, build_text = _load_period(since, until or since)
+    else:
+        raise CommandError("report requires --from DAY, --session ID or `weekly`; try --from today", ExitCode.USAGE)
+
+    if html is not None:
+        _write_page(html, events)
+    if as_json:
+        emit_json({**events.to_data(), "page": html and str(html)})
+    else:
+        click.echo(format_plain_text(build_text()) if _has_terminal() else build_text(), nl=False)
+    return ExitCode.OK
+
+
+def _load_period(since: str, until: str) -> tuple[EventReport, Callable[[], str]]:
+    """Return the report, and a function that builds its Markdown. Raises CommandError."""
     first_day = _parse_day(since, "--from")
     last_day = _parse_day(until, "--to")
     if last_day < first_day:
         raise CommandError(f"--to {until} is before --from {since}", ExitCode.USAGE)
-    end_of_last_day = last_day + DAY_S
-    known_until = min(time.time(), end_of_last_day)
+    known_until = min(time.time(), last_day + DAY_S)
 
-    async def load_period(db: Database) -> tuple[list[StoredRun], PeriodFigures]:
-        all_runs = await list_run_summaries(db, first_day, end_of_last_day, fact="advice")
-        return all_runs, await load_period_figures(db, first_day, known_until, "LIVE")
+    async def load_period(db: Database) -> tuple[EventReport, PeriodFigures]:
+        events = await load_period_report(db, first_day, last_day + DAY_S)
+        return events, await load_period_figures(db, first_day, known_until, "LIVE")
 
-    runs, live_figures = run_async(query_database(load_period))
-    counted_runs = [run for run in runs if run.type != DEMO_TYPE]
-    demo_count = len(runs) - len(counted_runs)
+    events, live_figures = run_async(query_database(load_period))
+    runs = [run for run in events.runs if run.type != DEMO_TYPE]
     period = ReportPeriod(first_day, last_day, known_until=known_until, watched_s=live_figures.watched_s)
-    click.echo(build_period_report(counted_runs, period, live_figures.outages, demo_count=demo_count), nl=False)
-    return ExitCode.OK
+    return events, lambda: build_period_report(
+        runs,
+        period,
+        live_figures.outages,
+        events=events,
+        findings=events.findings,
+        demo_count=len(events.runs) - len(runs),
+    )
+
+
+def _load_session(name: str) -> tuple[EventReport, Callable[[], str]]:
+    """Return the report, and a function that builds its Markdown. Raises CommandError."""
+    ids = list_session_ids(get_state_dir())
+    prefix = Path(name).name.partition(".")[0]
+    matches = ids[-1:] if name == "last" else [each for each in ids if prefix and each.startswith(prefix)]
+    if len(matches) != 1 and prefix not in matches:
+        problem = "matches several sessions" if matches else "matches no session that saw a fault or an outage"
+        newest = ", ".join((matches or ids)[-MAX_LISTED_SESSIONS:])
+        hint = f"the newest are {newest}" if newest else "use --from DAY instead"
+        raise CommandError(f"--session {clean_line(name, 80)!r} {problem}; {hint}", ExitCode.USAGE)
+    try:
+        log = read_session_log(get_state_dir(), prefix if prefix in matches else matches[0])
+    except ValueError as error:
+        raise CommandError(f"{error}; use --from DAY instead", ExitCode.NOT_RUN) from error
+    events = run_async(query_database(lambda db: load_session_report(db, log)))
+    return events, lambda: build_session_report(events, log)
+
+
+def _write_page(path: Path, events: EventReport) -> None:
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(build_event_page(events), encoding="utf-8")
+    except OSError as error:
+        raise CommandError(f"failed to write {path}: {error.strerror or error}", ExitCode.NOT_RUN) from error
 
 
 def _parse_day(text: str, option: str) -> float:
     """Return the Unix time at which a UTC date starts. Raises CommandError."""
+    if text in _RELATIVE_DAYS:
+        return (time.time() // DAY_S - _RELATIVE_DAYS.index(text)) * DAY_S
     try:
         return datetime.datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=datetime.UTC).timestamp()
     except ValueError as error:
-        raise CommandError(f"{option} {text!r}: expected a date as YYYY-MM-DD", ExitCode.USAGE) from error
+        raise CommandError(f"{option} {text!r}: expected YYYY-MM-DD, today or yesterday", ExitCode.USAGE) from error
 
 
 @report.command("weekly")

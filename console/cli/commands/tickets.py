@@ -15,13 +15,14 @@ from console.cli.output.help_text import CommandGroup
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry
+from console.monitor.impact.apps.app_text import format_apps
 from console.session.history.tickets import draft_postmortem, write_postmortem
 from console.settings import SettingsError, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
-from console.util.formatting import format_utc_minute, format_utc_second, pluralize
+from console.util.formatting import format_outage, format_utc_minute, format_utc_second, pluralize
 from console.util.http.web_api import ApiError
 from console.util.input.secret_reference import MissingSecretError
 from console.util.own_process import describe_operator
@@ -34,6 +35,8 @@ _COLUMNS = (
     "component",
     "symptom",
     "diagnosis",
+    "duration",
+    "affected apps",
     "times",
     "last (utc)",
     "cluster",
@@ -63,7 +66,7 @@ def _list_injected_ids(ticket_list: list[Ticket]) -> set[str]:
 @click.option("--project", metavar="NAME", help="Filter tickets by project.")
 @_json
 def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
-    """List the unresolved tickets, newest first."""
+    """List the unresolved tickets, newest first, with the duration and affected apps of the latest occurrence."""
     ticket_list = run_async(query_database(lambda db: _list_current_tickets(db, everything)))
     ticket_list = [ticket for ticket in ticket_list if project in (None, ticket.project)]
     if as_json:
@@ -84,11 +87,17 @@ def _build_row(ticket: Ticket, *, is_injected: bool) -> tuple[object, ...]:
         ticket.place,
         ticket.symptom,
         ticket.diagnosis_summary or "-",
+        "ongoing" if ticket.duration_s is None else format_outage(ticket.duration_s),
+        _name_apps(ticket),
         ticket.count,
         format_utc_minute(ticket.last_wall),
         f"{ticket.project} ({ticket.mode})",
         "yes" if is_injected else "-",
     )
+
+
+def _name_apps(ticket: Ticket) -> str:
+    return "unknown" if ticket.affected_apps is None else format_apps(ticket.affected_apps) or "none"
 
 
 @tickets.command("show")
@@ -106,6 +115,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
         ("cluster", f"{stored.project} ({stored.mode})"),
         ("seen", f"{pluralize(stored.count, 'time')}, first {format_utc_second(stored.first_wall)}"),
         ("last", format_utc_second(stored.last_wall)),
+        ("apps", ", ".join(stored.affected_apps or ())),
         *(("evidence", line) for line in stored.evidence),
         ("diagnosis", stored.narrative),
         ("action", stored.action),
@@ -264,5 +274,6 @@ def _to_data(ticket_list: list[Ticket]) -> list[dict[str, Any]]:
     rows = []
     for ticket in ticket_list:
         fields = {name: value for name, value in to_builtins(ticket).items() if name != "incidents"}
-        rows.append({**fields, "injected": ticket.id in injected_ids})
+        derived = {"duration_s": ticket.duration_s, "affected_apps": ticket.affected_apps}
+        rows.append({**fields, **derived, "injected": ticket.id in injected_ids})
     return rows

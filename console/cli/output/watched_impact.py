@@ -5,30 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import Cluster
-from console.model.component import Role
 from console.model.impact_periods import Source
 from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import summarize_impact
-from console.tikv.names import find_role
+from console.session.fault_records.disruptions import list_blind_spots
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 MAX_LINE_LENGTH = 600
-NO_APP_SEEN = "no app ran a statement"
-NO_LOGIN = "no TiDB server was queried; check the SQL login and --sql HOST:PORT with `chaos-console status`"
-HIDDEN_REQUESTS = "requests that hung on the failed TiDB server are not counted; measure them with `app test`"
-
-
-def explain_uncounted_apps(cluster: Cluster) -> str:
-    """Return a warning if the cluster has TiDB and no app has been counted, or else an empty string."""
-    if not has_tidb(cluster) or cluster.apps.loads:
-        return ""
-    fallback = NO_APP_SEEN if cluster.apps.counted_at >= 0 else NO_LOGIN
-    reason = cluster.sql.login_problem or cluster.apps.latest.problem or fallback
-    return clean_line(f"apps are not measured, and TiDB's totals can hide a stalled app: {reason}", MAX_LINE_LENGTH)
 
 
 def list_impact_lines(record: FaultRecord, cluster: Cluster) -> Iterator[str]:
@@ -43,7 +29,7 @@ def list_impact_lines(record: FaultRecord, cluster: Cluster) -> Iterator[str]:
     if impact.source is not Source.TIDB or not impact.apps or adds_to_apps:
         totals = summarize_impact(replace(impact, apps={}), is_final=False)
         yield f"impact in TiDB's totals: {totals}" if impact.source is Source.TIDB else f"impact: {totals}"
-    yield from (f"warning: {text}" for text in _list_warnings(record, cluster))
+    yield from (f"warning: {text}" for text in list_blind_spots(record, cluster))
 
 
 def impact_to_data(record: FaultRecord, cluster: Cluster) -> dict[str, Any]:
@@ -53,13 +39,5 @@ def impact_to_data(record: FaultRecord, cluster: Cluster) -> dict[str, Any]:
         "source": impact.source,
         **impact.to_data(record.began),
         "apps": {name: app.to_data(record.began) for name, app in impact.apps.items()},
-        "warnings": list(_list_warnings(record, cluster)),
+        "warnings": list(list_blind_spots(record, cluster)),
     }
-
-
-def _list_warnings(record: FaultRecord, cluster: Cluster) -> Iterator[str]:
-    if warning := explain_uncounted_apps(cluster):
-        yield warning
-    roles = {find_role(cluster, injection.component) for injection in record.injections}
-    if Role.TIDB in roles and record.impact.source not in (Source.CLIENT, Source.APPLICATION):
-        yield HIDDEN_REQUESTS

@@ -152,7 +152,7 @@ async def _find_peak(request: AdviceRequest) -> _Peak | None:
     if request.sources.db is None:
         return None
     try:
-        stored_runs = await runs.list_run_summaries(request.sources.db, fact="loads")
+        stored_runs = await runs.list_run_summaries(request.sources.db, facts=["loads"])
     except StorageError:
         return None
 

@@ -85,7 +85,8 @@ class Ticket(Struct, frozen=True):
     began_wall: float
     over_wall: float | None
     evidence: tuple[str, ...] = ()
-    # Keys: author, fault, component, domain, confidence, narrative, action, cause_over, and apps if any were down.
+    # Keys: author, fault, component, domain, confidence, narrative, action, cause_over, apps if any were down,
+    # affected_apps if any were measured, and lasted_s once it has ended.
     diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
     record: str = ""  # path of the recording
     injection: str = ""  # the injected fault and its ID, once revealed
@@ -107,6 +108,23 @@ class Ticket(Struct, frozen=True):
         """The components, for a title. If none is at fault, the SQL apps that were down."""
         apps = self.diagnosis.get("apps") if self.component == WHOLE_CLUSTER else None
         return str(apps or self.component)
+
+    @property
+    def affected_apps(self) -> list[str] | None:
+        """The SQL apps that its latest occurrence affected, or None if no app was measured."""
+        names = self.diagnosis.get("affected_apps")
+        if isinstance(names, list):
+            return [str(name) for name in names]
+        down = self.diagnosis.get("apps")  # Earlier versions stored only this text.
+        return [str(down)] if down else None
+
+    @property
+    def duration_s(self) -> float | None:
+        """How long its latest occurrence lasted, or None while it is open."""
+        if self.over_wall is None:
+            return None
+        lasted_s = self.diagnosis.get("lasted_s")  # on the cluster's clock, which a simulation can speed up
+        return lasted_s if isinstance(lasted_s, float) else max(0.0, self.over_wall - self.began_wall)
 
     @property
     def place(self) -> str:

@@ -34,7 +34,7 @@ from console.model.session.session_events import (
 from console.model.vocabulary import Symptom
 from console.monitor.detect.crashes import list_incident_crashes
 from console.monitor.diagnose.pipeline import DiagnosedIncident
-from console.monitor.impact.apps.app_text import format_apps, list_affected, list_down
+from console.monitor.impact.apps.app_text import format_apps, list_affected, list_down, list_unaffected
 from console.monitor.impact.impact_text import summarize_impact
 from console.session.fault_records.attribution import CLOCK_TOLERANCE_S
 from console.session.resources import SessionResources
@@ -65,7 +65,7 @@ class _WrittenState(Struct, frozen=True):
     finding_count: int
     severity: str
     fault: str
-    apps: str  # the SQL apps that have been down
+    figures: Mapping[str, object]  # the measured keys of the diagnosis, which a requested one keeps
     has_incident_ended: bool  # the cluster and its clients had recovered
     has_cause_ended: bool
     is_impact_ongoing: bool  # high latency can outlast the incident
@@ -260,7 +260,7 @@ class TicketWriter:
             finding_count=len(incident.findings),
             severity=diagnosis.severity,
             fault=diagnosis.fault,
-            apps=_name_apps(diagnosed),
+            figures=_collect_figures(diagnosed),
             has_incident_ended=incident.ended is not None,
             has_cause_ended=diagnosis.is_over,
             is_impact_ongoing=any(period.is_ongoing for period in diagnosed.impact.all_periods),
@@ -285,7 +285,7 @@ class TicketWriter:
             began_wall=self._to_wall_time(incident.began),
             now_wall=self._resources.clock.wall(),
             evidence=_list_evidence(incident, self._resources.pipeline.cluster),
-            diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis, _name_apps(diagnosed)),
+            diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis, _collect_figures(diagnosed)),
             record=record_path,
             ticket=previous_ticket_id,
             is_located=bool(incident.components),
@@ -342,7 +342,7 @@ class TicketWriter:
             # Skip automatic rule-based diagnoses. A requested one has a note.
             is_automatic = answer.author == RULES_AUTHOR and not answer.note
             if answer.incident in self._written and answer.diagnosis is not None and not is_automatic:
-                data = _build_diagnosis_data(answer.author, answer.diagnosis, self._written[answer.incident].apps)
+                data = _build_diagnosis_data(answer.author, answer.diagnosis, self._written[answer.incident].figures)
                 await tickets.record_diagnosis(db, self._written[answer.incident].ticket_id, answer.author, data)
                 self._answered_incidents.add(answer.incident)
             self._answers.remove(answer)
@@ -444,11 +444,20 @@ def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     return lines
 
 
-def _name_apps(diagnosed: DiagnosedIncident) -> str:
-    return format_apps(sorted(list_down(diagnosed.impact)))
+def _collect_figures(diagnosed: DiagnosedIncident) -> Mapping[str, object]:
+    impact = diagnosed.impact
+    down = format_apps(sorted(list_down(impact)))
+    affected = sorted(name for name, app in impact.apps.items() if app.periods)
+    is_known = affected or (list_unaffected(impact) and not impact.stalled_s)
+    incident = diagnosed.incident
+    return {
+        **({"apps": down} if down else {}),
+        **({"affected_apps": affected} if is_known else {}),
+        **({} if incident.ended is None else {"lasted_s": round(incident.ended - incident.began, 1)}),
+    }
 
 
-def _build_diagnosis_data(author: str, diagnosis: Diagnosis, apps: str) -> Mapping[str, object]:
+def _build_diagnosis_data(author: str, diagnosis: Diagnosis, figures: Mapping[str, object]) -> Mapping[str, object]:
     return {
         "author": author,
         "fault": str(diagnosis.fault),
@@ -458,16 +467,13 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis, apps: str) -> Mappi
         "narrative": clean_line(diagnosis.narrative, 600),
         "action": clean_line(diagnosis.action, 300),
         "cause_over": diagnosis.is_over,
-        **({"apps": apps} if apps else {}),
+        **figures,
     }
 
 
 def _describe_ticket(ticket: Ticket) -> str:
     times = f"seen {pluralize(ticket.count, 'time')}, last {format_utc_minute(ticket.began_wall)}"
-    if ticket.over_wall is None:
-        duration = "lasts"
-    else:
-        duration = f"lasted {max(0.0, ticket.over_wall - ticket.began_wall):.0f}s the last time"
+    duration = "lasts" if ticket.duration_s is None else f"lasted {ticket.duration_s:.0f}s the last time"
     text = f"{ticket.component} {ticket.symptom}: {times}, {duration}"
     if ticket.diagnosis_summary:
         text += f"; diagnosed as {ticket.diagnosis_summary}"

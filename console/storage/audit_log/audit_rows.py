@@ -119,6 +119,12 @@ async def list_action_rows(db: Database, action: str, limit: int = -1, *, text: 
     return [AuditRow(*row) for row in reversed(await db.fetch_rows(sql, (action, text, limit)))]
 
 
+async def list_period_data(db: Database, action: str, since: float, until: float) -> list[tuple[float, dict[str, Any]]]:
+    """Return the time and the data of an action's rows in a period, oldest first. Raises StorageError."""
+    rows = await db.fetch_rows(f"SELECT * {_PERIOD} AND action = ? ORDER BY seq", (since, until, action))
+    return [(row.at_wall, parse_data(row)) for row in starmap(AuditRow, rows)]
+
+
 async def find_row(db: Database, seq: int) -> AuditRow | None:
     """Return the row with this number, or None. Raises StorageError."""
     rows = await audit.read_rows_after(db, seq - 1.0, 1)  # A float cannot overflow SQLite's integers.

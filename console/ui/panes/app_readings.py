@@ -12,7 +12,7 @@ from console.model.health.cluster_level import has_lost_sql
 from console.model.impact_periods import ImpactType
 from console.model.sql.app_traffic import MAX_ROUND_AGE_S, OTHER_APPS
 from console.model.view import View
-from console.monitor.impact.apps.app_state import AppState, evaluate_app
+from console.monitor.impact.apps.app_state import AppState, evaluate_app, find_monitoring_problem
 from console.util.private_text import hide_private
 from console.util.secrets import SQL_PASSWORD_VARIABLE
 
@@ -97,10 +97,6 @@ def measure_rates(load: AppLoad, t: float) -> AppRates:
     recent = list(takewhile(lambda each: t - each.t <= MAX_ROUND_AGE_S, reversed(load.intervals)))
     seconds = sum(each.seconds for each in recent)
     return AppRates(sum(each.count for each in recent) / seconds, sum(each.errors for each in recent) / seconds)
-
-
-def find_monitoring_problem(cluster: Cluster) -> str:
-    return cluster.sql.login_problem or cluster.apps.latest.problem
 
 
 def explain_unmeasured(view: View) -> str:

@@ -10,7 +10,7 @@ from functools import partial
 from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import AppLoad
 from console.model.view import View
-from console.monitor.impact.apps.app_state import measure_downtime
+from console.monitor.impact.apps.app_state import find_monitoring_problem, measure_downtime
 from console.ui.formatting import round_to_two_digits, shorten_number
 from console.ui.layout import AppsForm
 from console.ui.styled_text import (
@@ -35,7 +35,6 @@ from .app_readings import (
     AppReading,
     Condition,
     explain_unmeasured,
-    find_monitoring_problem,
     list_app_names,
     list_readings,
     measure_rates,

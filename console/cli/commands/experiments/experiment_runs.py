@@ -68,4 +68,4 @@ def _to_data(run: StoredRun | BegunRun) -> dict[str, Any]:
 
 
 async def _list_all_runs(db: Database) -> list[StoredRun | BegunRun]:
-    return [*await list_run_summaries(db, fact="dry"), *await started_runs.list_unfinished_runs(db)]
+    return [*await list_run_summaries(db, facts=["dry"]), *await started_runs.list_unfinished_runs(db)]

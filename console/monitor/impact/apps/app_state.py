@@ -5,9 +5,15 @@ from __future__ import annotations
 from enum import StrEnum
 
 from console.model.clients.client_impact import ClientImpact
+from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType
 from console.model.sql.app_traffic import MAX_ROUND_AGE_S
+from console.util.safe_output import clean_line
+
+MAX_WARNING_CHARS = 600
+NO_APP_SEEN = "no app ran a statement"
+NO_LOGIN = "no TiDB server was queried; check the SQL login and --sql HOST:PORT with `chaos-console status`"
 
 
 class AppState(StrEnum):
@@ -32,6 +38,20 @@ def evaluate_app(cluster: Cluster, name: str) -> AppState:
     if outage is not None and outage.is_ongoing and outage.tried_at >= since:
         return AppState.UNDECIDED
     return AppState.SERVED if any(each.count for each in load.intervals if each.t >= since) else AppState.IDLE
+
+
+def find_monitoring_problem(cluster: Cluster) -> str:
+    """Return why the SQL login or its queries fail, or an empty string."""
+    return cluster.sql.login_problem or cluster.apps.latest.problem
+
+
+def explain_uncounted_apps(cluster: Cluster) -> str:
+    """Return a warning if the cluster has TiDB and no app has been counted, or else an empty string."""
+    if not has_tidb(cluster) or cluster.apps.loads:
+        return ""
+    fallback = NO_APP_SEEN if cluster.apps.counted_at >= 0 else NO_LOGIN
+    reason = find_monitoring_problem(cluster) or fallback
+    return clean_line(f"apps are not measured, and TiDB's totals can hide a stalled app: {reason}", MAX_WARNING_CHARS)
 
 
 def list_named_outages(cluster: Cluster, *, are_totals_stalled: bool) -> list[str]:
