@@ -5,6 +5,7 @@ from __future__ import annotations
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster
+from console.model.fault_types import FAULTS
 from console.model.injections.fault_record import FaultRecord
 from console.model.vocabulary import FaultType
 from console.suites.app.advice import list_advice
@@ -17,7 +18,8 @@ def evaluate_application(cluster: Cluster, impact: ClientImpact, record: FaultRe
     """Return the verdict on the app, or None if there is no app or the fault was not reverted."""
     if cluster.application is None or record.reverted is None:
         return None
-    fault = ApplicationFault(record.title, record.title, FaultType(record.kind), selector="")
+    kind = FaultType(record.kind) if record.kind in FAULTS else FaultType.UNKNOWN  # A command can do anything.
+    fault = ApplicationFault(record.title, record.title, kind, selector="")
     return evaluate_trial(fault, cluster, impact, Period(record.began, record.reverted))
 
 

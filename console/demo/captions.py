@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from console.model.consistency import CheckState, Verdict
 from console.model.fault_types import FAULTS
 from console.model.injections.fault_record import FaultRecord
+from console.model.injections.user_command import COMMAND
+from console.monitor.impact.apps.app_text import format_apps
 from console.monitor.impact.fault_outcome import FaultOutcome
-from console.util.formatting import find_nearest
+from console.util.formatting import find_nearest, pluralize
 from console.util.safe_output import clean_line
 
 if TYPE_CHECKING:
@@ -24,6 +27,11 @@ class AudienceGuess:
         self._session = session
         self.requested = False  # Whether the demo has asked for a guess.
         self.text = ""  # In the form `KIND COMPONENT`.
+
+    def reset(self) -> None:
+        """Forget the guess once its fault has been revealed."""
+        self.requested = False
+        self.text = ""
 
     def record_guess(self, text: str) -> str:
         """Record a guess if its fault type and component exist, and return a reply."""
@@ -60,6 +68,8 @@ def describe_detection(record: FaultRecord) -> str:
     delay = f"in {detected_s:.1f}s" if round(detected_s, 1) else "immediately"
     detection_text = f"The console detected the fault {delay}"
     control_plane = "PD, the control plane,"
+    if record.pd_noticed is None and record.kind == COMMAND:
+        return f"{detection_text}, without knowing what the command does."
     if record.pd_noticed is None and not record.pd_sees:
         return f"{detection_text}; {control_plane} cannot see it."
     if record.pd_noticed is None:
@@ -82,8 +92,19 @@ def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
     return f"Fault {outcome.detection}; {outcome.clients}; {_describe_data(check)}."
 
 
+def summarize_rounds(records: Sequence[FaultRecord], check: CheckState | None) -> str:
+    """Return the final caption of a demo with several faults."""
+    delays = [record.detected - record.began for record in records if record.detected is not None]
+    parts = [f"{len(delays)} of {pluralize(len(records), 'fault')} detected"]
+    if delays:
+        parts[0] += f", the slowest in {max(delays):.1f}s"
+    if apps := sorted({name for record in records for name, app in record.impact.apps.items() if app.periods}):
+        parts.append(f"{format_apps(apps)} affected")
+    return f"{'; '.join([*parts, _describe_data(check)])}."
+
+
 def _describe_data(check: CheckState | None) -> str:
-    if check is None:
+    if check is None or (not check.analysis.checked and check.analysis.verdict is not Verdict.VIOLATED):
         return "consistency not checked"
     if check.analysis.verdict is Verdict.VALID:
         return "no data lost or corrupted"

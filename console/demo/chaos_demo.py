@@ -11,17 +11,22 @@ from pathlib import Path
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.view import Chapter
+from console.monitor.observe.supervised_source import run_concurrently
 from console.session.factory import open_session
 from console.session.live import Session
-from console.session.options import Options
+from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES, Options
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
 from console.storage.database import open_database
 from console.util.structs import replace
 
+from .demo_recorder import DemoRecorder
 from .demo_run import DemoRun, remove_demo_run, store_demo_run
 from .guided_demo import GuidedDemo
+from .notes import NotesFile
 from .script import Script, ScriptError, find_script
+from .script_commands import check_commands, check_owner
+from .sequence import check_sequence
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
 from .stopped_instances import start_stopped_lab
 from .tape.virtual_session import FinishedDemo, play_demo
@@ -54,6 +59,7 @@ class ChaosDemo:
         simulated: Run on a simulated cluster, which takes a few seconds.
         project: The Compose project to use if not simulated. Defaults to the only running one.
         target: Overrides the scenario's target, such as `random`.
+        run_commands: Confirms the script's commands. Without it, such a script runs only if simulated.
         print_line: Called with the chapter and each line of output.
     """
 
@@ -66,11 +72,17 @@ class ChaosDemo:
         target: str = "",
         detect_s: float = DETECTION_TIMEOUT_S,
         seed: int = 1,
+        run_commands: bool = False,
         print_line: Callable[[Chapter, str], None] | None = None,
     ) -> None:
         self._script = find_script(scenario)
         if self._script.needs_simulator and not simulated:
             raise ScriptError(self._script.describe_live_refusal())
+        if self._script.list_commands() and not simulated:
+            if not run_commands:
+                raise ScriptError(f"{self._script.name} runs commands; read them, then pass run_commands=True")
+            check_owner(self._script)
+            check_commands(self._script)
         self._is_simulated = simulated
         self._project = project
         self._seed = seed
@@ -84,16 +96,24 @@ class ChaosDemo:
         if self._is_simulated:
             play = self._options
             script = self._script
+            check_sequence(script)
+            tidb, zones = (SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES) if script.needs_tidb else (0, 0)
             finished_demo = await asyncio.to_thread(
-                play_demo, script, self._seed, target=play.target, detect_s=play.detect_s
+                play_demo, script, self._seed, target=play.target, detect_s=play.detect_s, tidb=tidb, zones=zones
             )
             for _, chapter, line in finished_demo.lines:
                 play.print_line(chapter, line)
             return _check_run(finished_demo.code, await store_simulated_demo(finished_demo, script, get_state_dir()))
         settings = load_settings(is_required=True)
+        check_sequence(self._script, settings.safety.limit)
         settings.safety.limit = max(settings.safety.limit, self._script.blast_radius)
         options = Options(
-            project=self._project, simulate=False, own=True, settings=settings, read_only=settings.safety.read_only
+            project=self._project,
+            simulate=False,
+            own=True,
+            monitors_sql=True,
+            settings=settings,
+            read_only=settings.safety.read_only,
         )
         session = await open_session(options)
         await session.start()
@@ -128,8 +148,12 @@ async def play_and_store(
     """
     demo_run = _begin_run(script, options.target)
     run: Run | None = None
+    session.present(script.shown_apps)
+    notes = NotesFile(home)
+    recorder = DemoRecorder(session, script, notes)
 
     def add_line(chapter: Chapter, line: str) -> None:
+        recorder.record_changes()
         demo_run.add_line(session.now(), chapter.title, line or chapter.caption)
         options.print_line(chapter, line)
 
@@ -153,8 +177,11 @@ async def play_and_store(
     play = GuidedDemo(session, script, replace(options, print_line=add_line, save_result=save_result))
     code: int = ExitCode.INTERRUPTED
     try:
-        code = await play.run()
+        async with run_concurrently("demo recorder", recorder.follow()):
+            code = await play.run()
     finally:
+        recorder.record_changes()
+        notes.write_end()
         await save_run(code)
     return code, run
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import shutil
 import sys
 import textwrap
@@ -42,6 +43,7 @@ from console.model.fault import Outcome
 from console.model.session.theme_names import THEME_NAMES
 from console.settings import get_state_dir
 from console.storage.checklists import find_recorded_checklist
+from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -52,13 +54,14 @@ if TYPE_CHECKING:
     from console.model.session.session_api import SessionApi
     from console.model.view import Chapter, View
     from console.monitor.observe.record import FlightRecord
+    from console.session.live import Session
     from console.session.options import Options
     from console.settings import ApplicationSettings
 
     from .tape.virtual_session import FinishedDemo
 
     # Builds the options from the function that outputs each line of the demo.
-    PlayOptionsBuilder = Callable[[Callable[[Chapter, str], None]], PlayOptions]
+    PlayOptionsBuilder = Callable[[Session, Callable[[Chapter, str], None]], PlayOptions]
 
 
 @click.command()
@@ -161,8 +164,9 @@ NOTES_INDENT = 9  # Indent for the continuation lines of a note.
     "tape",
     metavar="FILE.cast",
     type=UserPath(path_type=Path),
-    help="Record the demo as an asciicast on a simulated cluster; needs no terminal.",
+    help="Write the demo as an asciicast. On the simulator, this needs no terminal.",
 )
+@click.option("--yes", is_flag=True, help="Run the script's commands without a confirmation prompt.")
 @click.option(
     "--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", type=FREE_TEXT, help="Asciicast size."
 )
@@ -181,6 +185,7 @@ def demo(
     target: str,
     timeout: float,
     tape: Path | None,
+    yes: bool,
     size: str,
     version: str,
     load_command: str | None,
@@ -197,6 +202,7 @@ def demo(
       chaos-console demo store-pause --auto             advance automatically
       chaos-console demo ./mine.toml                    run a custom script
       chaos-console demo --record demo.cast --seed 1    save for `asciinema play`
+      chaos-console demo game-day --live --record day.cast    present and record
     """
     from console.demo.script import load_scripts
 
@@ -210,10 +216,7 @@ def demo(
     if name and scenario and name != scenario:
         raise CommandError(f"--scenario {scenario} conflicts with {name}; specify only one", ExitCode.USAGE)
     script = _load_script(name or scenario or "store-kill")
-    if script.needs_simulator and not cluster_args.sim:
-        if cluster_args.names_cluster:
-            raise CommandError(script.describe_live_refusal(), ExitCode.USAGE)
-        cluster_args = replace(cluster_args, sim=True)
+    cluster_args = _choose_cluster(script, cluster_args, is_recorded=tape is not None)
     options = add_load_command(_build_demo_options(script, cluster_args, application_args), load_command)
 
     # Virtual time cannot drive real processes. A real app that is only a default is left out instead of refused.
@@ -221,28 +224,70 @@ def demo(
     is_real_app_requested = has_real_app and not options.is_application_default
     needs_real_time = is_real_app_requested or bool(options.load_command)
     application = None if has_real_app else options.application
-    if tape is not None:
-        _require_virtual_time(cluster_args, needs_real_time=needs_real_time)
-        form = build_tape_format(tape, size, version, theme)
-        return _record_tape(tape, script, options, application, target=target, timeout=timeout, form=form)
+    output = None if tape is None else (tape, build_tape_format(tape, size, version, theme))
+    is_virtual = bool(options.sim) and not needs_real_time
+    if output is not None and is_virtual:
+        return _record_tape(output[0], script, options, application, target=target, timeout=timeout, form=output[1])
 
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
-        raise CommandError("without a terminal, the demo requires --auto or --record FILE.cast", ExitCode.USAGE)
-    if not on_screen and options.sim and not needs_real_time:
+        raise CommandError("without a terminal, the demo requires --auto, or --sim --record FILE.cast", ExitCode.USAGE)
+    if not on_screen and is_virtual:
         return _play_simulated(script, options, application, target=target, timeout=timeout)
 
-    options = replace(options, own=not on_screen)
+    _confirm_commands(script, options, is_confirmed=yes)
+    options = replace(options, own=not on_screen, monitors_sql=True)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
+    sessions: list[Session] = []
 
-    def build_play_options(say: Callable[[Chapter, str], None]) -> PlayOptions:
+    def build_play_options(session: Session, say: Callable[[Chapter, str], None]) -> PlayOptions:
         from console.demo.stage import PlayOptions
 
+        sessions.append(session)
         return PlayOptions(say, auto=auto or not on_screen, target=target, detect_s=timeout)
 
     if on_screen:
-        return _play_on_screen(options, cluster_args, script, build_play_options, theme)
-    return run_async(_play_in_lines(options, script, build_play_options))
+        code = _play_on_screen(options, cluster_args, script, build_play_options, theme)
+    else:
+        code = run_async(_play_in_lines(options, script, build_play_options))
+    if output is not None and sessions:
+        _record_session(sessions[0], *output, blind=options.blind, demo_code=code)
+    return code
+
+
+def _choose_cluster(script: Script, cluster_args: ClusterArgs, *, is_recorded: bool) -> ClusterArgs:
+    """Select the simulator if the script needs it, or for an asciicast that names no cluster. Raises CommandError."""
+    if script.needs_simulator and not cluster_args.sim and cluster_args.names_cluster:
+        raise CommandError(script.describe_live_refusal(), ExitCode.USAGE)
+    if script.needs_simulator or (is_recorded and not _selects_live_cluster(cluster_args)):
+        return replace(cluster_args, sim=True)
+    return cluster_args
+
+
+def _confirm_commands(script: Script, options: Options, *, is_confirmed: bool) -> None:
+    """Show the script's commands, and raise CommandError unless they may run."""
+    from .script import ScriptError
+    from .script_commands import check_commands, check_owner, describe_commands
+
+    if options.sim or not script.list_commands():
+        return
+    if options.read_only:
+        raise CommandError(f"the script runs commands, but {options.read_only_reason}", ExitCode.REFUSED)
+    try:
+        check_commands(script)
+        if is_confirmed:
+            check_owner(script)
+    except ScriptError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+    click.echo(f"{describe_commands(script)}\n", err=True)
+    if is_confirmed:
+        return
+    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+        remedy = "pass --yes to run them, or --sim to rehearse without them"
+        raise CommandError(f"without a terminal, the commands cannot be confirmed; {remedy}", ExitCode.USAGE)
+    discard_pending_input()
+    if not click.confirm("Run these commands when their chapters come?", err=True):
+        raise CommandError("canceled; nothing was run", ExitCode.REFUSED)
 
 
 def _has_real_application(options: Options) -> bool:
@@ -255,8 +300,22 @@ def _has_real_application(options: Options) -> bool:
 
 def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
     """Build the session options, using the script's simulated app unless another is set. Raises CommandError."""
+    from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES
+
+    from .script import ScriptError
+    from .sequence import check_sequence
+
+    options = build_options(cluster_args, simulate=True)
+    if script.needs_tidb and not options.tidb and not options.address:  # This applies only to the simulator.
+        options = replace(
+            options, tidb=SIMULATED_SQL_SERVERS, zones=options.zones or min(options.stores, SIMULATED_SQL_ZONES)
+        )
+    try:
+        check_sequence(script, options.settings.safety.limit)
+    except ScriptError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
     fallback_url = "" if script.application is None else SIMULATED_SCHEME + script.application
-    return add_application(build_options(cluster_args, simulate=True), application_args, fallback_url=fallback_url)
+    return add_application(options, application_args, fallback_url=fallback_url)
 
 
 def _load_script(scenario: str) -> Script:
@@ -331,7 +390,7 @@ async def _play_in_lines(options: Options, script: Script, build_play_options: P
     async with run_session(options, "the demo has ended") as session:
         show_waits(session)
         click.echo(f"{session.mode.value} cluster {clean_line(session.project, 100)}")
-        play_options = build_play_options(_LinePrinter().print_line)
+        play_options = build_play_options(session, _LinePrinter().print_line)
         code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
         _print_card(session.view())
         return code
@@ -364,25 +423,17 @@ def _play_on_screen(
 
     async def connect() -> SessionApi:
         from console.demo.chaos_demo import play_and_store
-        from console.demo.notes import NotesFile
         from console.experiments.runs.in_session import install_experiments
 
         session = await start_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         install_launcher(session, options.home, cluster_args)
-        notes = NotesFile(options.home)
-
-        def show_line(chapter: Chapter, _: str) -> None:
-            notes.write_chapter(chapter)
 
         async def play_demo() -> None:
             nonlocal demo_code
-            try:
-                play_options = build_play_options(show_line)
-                demo_code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
-                session.report_action("demo ended; S saves the summary, q quits and prints it")
-            finally:
-                notes.write_end()
+            play_options = build_play_options(session, lambda _chapter, _line: None)
+            demo_code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
+            session.report_action("demo ended; S saves the summary, q quits and prints it")
 
         session.start_task("demo", play_demo())
         await asyncio.sleep(0)
@@ -437,14 +488,34 @@ def _record_tape(
     return ExitCode.OK
 
 
-def _require_virtual_time(cluster_args: ClusterArgs, *, needs_real_time: bool) -> None:
-    """Raise CommandError if the demo cannot be recorded as an asciicast."""
-    if needs_real_time:
-        reason = "asciicasts are recorded in virtual time, which does not support a real app or --load"
-        raise CommandError(reason, ExitCode.USAGE)
-    if _selects_live_cluster(cluster_args):
-        remedy = "for a live session, convert its recording: `replay FILE --record`"
-        raise CommandError(f"recording a demo requires a simulated cluster; {remedy}", ExitCode.USAGE)
+def _record_session(session: Session, path: Path, form: TapeFormat, *, blind: bool, demo_code: int) -> None:
+    """Write the asciicast of a closed session. A failure raises CommandError, with the demo's code if it has one."""
+    try:
+        _convert_recording(session, path, form, blind=blind)
+    except CommandError as error:
+        raise CommandError(error.message, demo_code or error.code) from error
+
+
+def _convert_recording(session: Session, path: Path, form: TapeFormat, *, blind: bool) -> None:
+    """Do what `replay --record` does with the session's recording. Raises CommandError."""
+    from console.monitor.observe.record import RecordError
+    from console.session.replay.recorded_demo import read_whole_demo
+
+    from .tape.recording import record_replay
+
+    recording = session.recording
+    if recording is None:
+        reason = session.no_recording_reason or "another console holds the lab"
+        raise CommandError(f"no asciicast written, because the session was not recorded: {reason}", ExitCode.NOT_RUN)
+    if recording.error:
+        click.echo(f"chaos-console: the asciicast is incomplete: {recording.error}", err=True)
+    click.echo(f"To write it again: chaos-console replay {shlex.quote(str(recording.path))} --record", err=True)
+    try:
+        record = read_whole_demo(recording.path)
+    except RecordError as error:
+        raise CommandError(f"no asciicast written: {error}", ExitCode.NOT_RUN) from error
+    write = partial(record_replay, path, record, form, blind=blind, reveal=False, speed=1.0)
+    write_tape(path, lambda progress: write(progress=progress))
 
 
 def _selects_live_cluster(cluster_args: ClusterArgs) -> bool:

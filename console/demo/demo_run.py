@@ -6,7 +6,6 @@ The demo's output lines become the run's events. The hypothesis is that the faul
 from __future__ import annotations
 
 import asyncio
-import math
 import shutil
 import time
 from collections.abc import Sequence
@@ -24,14 +23,15 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert.revert_procedure import find_worst_outcome
-from console.model.advice import Advice
+from console.model.advice import Advice, merge_advice
 from console.model.checks import CheckStatus
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status, find_check_status
-from console.model.fault import Revert
+from console.model.fault import Outcome, Revert
 from console.model.injections.fault_record import FaultRecord
-from console.model.result_summary import ResultSummary
+from console.model.injections.user_command import COMMAND
+from console.model.result_summary import REVERT_STEP, ResultSummary
 from console.model.results.run_values import RunEvent
 from console.model.servers.election_advice import ElectionSettings
 from console.model.session.listed_rows import DEMO_TITLE_PREFIX
@@ -40,7 +40,8 @@ from console.session.live import Session
 from console.storage import Database, runs
 from console.suites.app.advice import build_advice, list_advice
 from console.suites.app.result import FaultTrial
-from console.util.formatting import compact_units
+from console.util.formatting import compact_units, pluralize
+from console.util.structs import replace
 
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."
 APP_HYPOTHESIS = "The fault is detected, and both the cluster and the app recover."
@@ -61,6 +62,8 @@ class DemoEnd(Struct, frozen=True):
     detect_s: float = 30.0  # The detection timeout.
     fault_s: float = 0.0
     app_trial: FaultTrial | None = None  # Set only if the demo evaluates an app.
+    judged_ids: Sequence[str] | None = None  # An injection of each round. None judges the latest fault.
+    unrun_count: int = 0  # The commands that the simulator did not run.
 
 
 @dataclass
@@ -80,9 +83,11 @@ class DemoRun:
 
 
 class _FaultResult(Struct, frozen=True):
-    """The measurements of the demo's last fault. The defaults describe a demo that injected nothing."""
+    """The measurements of one fault, or the worst of several. The defaults describe a demo that injected nothing."""
 
+    count: int = 0
     title: str = ""
+    unmet: tuple[str, ...] = ()  # The criteria that failed or were not measured.
     detection_times: tuple[tuple[str, float], ...] = ()  # Seconds after the injection, by source.
     detection_s: float | None = None
     recovery_s: float | None = None
@@ -94,28 +99,34 @@ class _FaultResult(Struct, frozen=True):
     steady_after: bool | None = None
 
 
-def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ...]:
+def list_judged_records(session: Session, demo_end: DemoEnd) -> list[FaultRecord]:
+    if demo_end.judged_ids is None:
+        return list(filter(None, [session.tracker.latest_injected]))
+    return list(filter(None, map(session.tracker.find_record, demo_end.judged_ids)))
+
+
+def _name_round(record: FaultRecord) -> str:
+    return next((each.title for each in record.injections if each.title), record.title)
+
+
+def _build_marks(demo: DemoRun, records: Sequence[FaultRecord]) -> tuple[RunMark, ...]:
     """Return the demo's lines, plus the injection and revert events that reports use for the fault duration."""
     marks = [*demo.marks]
-    if record is not None:
+    for record in records:
         marks.append(RunMark(record.began, RunEvent.INJECTED, record.title))
         if record.reverted is not None:
             marks.append(RunMark(record.reverted, RunEvent.REVERT_STARTED, record.title))
     return tuple(sorted(marks, key=lambda m: m.t))
 
 
-def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]:
-    """Build samples of client metrics and deviating components from before, during and after the fault."""
-    zero = revert_began = math.inf
-    if record is not None:
-        zero = record.began
-        if record.reverted is not None:
-            revert_began = record.reverted
+def _build_samples(view: View, records: Sequence[FaultRecord]) -> tuple[Sample, ...]:
+    """Build samples of client metrics and deviating components from before, during and after the faults."""
 
     def find_phase(t: float) -> str:
-        if t < zero:
+        begun = [record for record in records if record.began <= t]
+        if not begun:
             return "baseline"
-        return "fault" if t < revert_began else "recovery"
+        return "fault" if any(record.reverted is None or t < record.reverted for record in begun) else "recovery"
 
     def list_deviating(t: float) -> tuple[str, ...]:
         components = set[str]()
@@ -149,21 +160,62 @@ def _evaluate_criteria(
     return tuple(parse_criterion(text).evaluate(run_measures) for text in wanted_criteria)
 
 
-def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> tuple[Status, str]:
+def _decide_status(demo_end: DemoEnd, fault: _FaultResult, view: View) -> tuple[Status, str]:
     if demo_end.code == ExitCode.INTERRUPTED and not demo_end.deviations:
         return Status.FAILED, "the demo was stopped before its end"
-    unmet = [
-        f"{compact_units(verdict.criterion)} {'was not measured' if verdict.passed is None else 'failed'}"
-        for verdict in verdicts
-        if not verdict.passed
+    unreverted = [
+        f"the revert of {revert.kind} on {revert.component} is incomplete"
+        for revert in demo_end.reverts
+        if revert.outcome is not Outcome.COMPLETE
     ]
-    if demo_end.deviations or unmet:
-        return Status.FAILED, "; ".join([*demo_end.deviations, *unmet])
+    unrun = [f"{pluralize(demo_end.unrun_count, 'command')} not run on the simulator"] if demo_end.unrun_count else []
+    if problems := [*unreverted, *demo_end.deviations, *fault.unmet, *(() if fault.count else unrun)]:
+        return Status.FAILED, "; ".join(problems)
     if demo_end.code:
         return Status.FAILED, f"exited with code {demo_end.code}"
     if demo_end.app_trial is not None and demo_end.app_trial.verdict.is_failure:
         return Status.REJECTED, demo_end.app_trial.reason
-    return Status.CONFIRMED, "the fault was detected, and the cluster recovered" if verdicts else "demo completed"
+    if not fault.count:
+        return Status.CONFIRMED, "demo completed"
+    subject = (
+        "the fault was"
+        if fault.count == 1
+        else "both faults were"
+        if fault.count == 2
+        else f"all {fault.count} faults were"
+    )
+    unchecked = [] if _is_data_checked(view) else ["the data was not checked"]
+    return Status.CONFIRMED, "; ".join([f"{subject} detected, and the cluster recovered", *unchecked, *unrun])
+
+
+def _is_data_checked(view: View) -> bool:
+    cluster = view.cluster
+    checks = filter(None, (*cluster.earlier_checks, cluster.consistency))
+    is_verified = cluster.application is not None and bool(cluster.application.verifications)
+    return is_verified or any(check.analysis.checked for check in checks)
+
+
+def _measure_faults(
+    session: Session, view: View, records: Sequence[FaultRecord], samples: Sequence[Sample], demo_end: DemoEnd
+) -> _FaultResult:
+    """Return the criteria of every round, with the figures of the one that stalled clients the longest."""
+    results = [_measure_fault(session, view, record, samples, demo_end) for record in records]
+    if len(results) < 2:
+        return results[0] if results else _FaultResult()
+    worst = max(results, key=lambda result: (result.impact and result.impact.stalled_s) or 0.0)
+    return replace(
+        worst,
+        count=len(results),
+        title=", ".join(result.title for result in results),
+        verdicts=tuple(verdict for result in results for verdict in result.verdicts),
+        unmet=tuple(
+            f"{_name_round(record)}: {text}"
+            for record, result in zip(records, results, strict=True)
+            for text in result.unmet
+        ),
+        deviated=results[0].deviated,  # It covers all later incidents.
+        steady_after=all(result.steady_after for result in results),
+    )
 
 
 def _measure_fault(
@@ -187,12 +239,19 @@ def _measure_fault(
     if diagnosis is not None and diagnosis.score is not None:
         diagnosis_marks = diagnosis.score.format_marks()
 
+    verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s)
     return _FaultResult(
+        count=1,
+        unmet=tuple(
+            f"{compact_units(verdict.criterion)} {'was not measured' if verdict.passed is None else 'failed'}"
+            for verdict in verdicts
+            if not verdict.passed
+        ),
         title=record.title,
         detection_times=detection_times,
         detection_s=detection_s,
         recovery_s=recovery_s,
-        verdicts=_evaluate_criteria(demo_end, samples, detection_s, recovery_s),
+        verdicts=verdicts,
         deviated=tuple(sorted(deviated)),
         diagnosis_marks=diagnosis_marks,
         impact=record.impact,
@@ -219,33 +278,45 @@ def _build_experiment(session: Session, demo: DemoRun, demo_end: DemoEnd, target
     )
 
 
-def judge_demo(session: Session, record: FaultRecord, demo_end: DemoEnd) -> ResultSummary:
+def judge_demo(session: Session, demo_end: DemoEnd) -> ResultSummary:
     """Return the verdict that the demo's stored run will have, with the cause of the impact and what to try next."""
     view = session.view()
-    fault = _measure_fault(session, view, record, _build_samples(view, record), demo_end)
-    run_status, reason = _decide_status(demo_end, fault.verdicts)
+    records = list_judged_records(session, demo_end)
+    fault = _measure_faults(session, view, records, _build_samples(view, records), demo_end)
+    run_status, reason = _decide_status(demo_end, fault, view)
     status = find_check_status(run_status) or CheckStatus.UNKNOWN
     if demo_end.app_trial is not None:
-        advice = build_advice(demo_end.app_trial)
+        advice: tuple[Advice, ...] = (build_advice(demo_end.app_trial),)
         next_step = "To test your own app, see `chaos-console app test --help`"
     else:
-        sections = None if record.diagnosis is None or record.is_misdiagnosed else record.diagnosis.sections
-        advice = Advice(why="" if sections is None else " ".join(sections.cause[:2]))
+        causes = ((_name_round(record), _describe_cause(record)) for record in records)
+        advice = merge_advice((name, Advice(why=cause)) for name, cause in causes if cause)
         options = "--sim --tidb 2" if session.mode is Mode.SIMULATED else "--help"
         next_step = f"Test a whole cluster: `chaos-console cluster test {options}`"
-    return ResultSummary(status=status, reason=reason, advice=(advice,), next_steps=(next_step,))
+    if find_worst_outcome(demo_end.reverts) is not Outcome.COMPLETE:
+        status, next_step = CheckStatus.FAIL, REVERT_STEP
+    return ResultSummary(status=status, reason=reason, advice=advice, next_steps=(next_step,))
+
+
+def _describe_cause(record: FaultRecord) -> str:
+    diagnosis = record.diagnosis
+    if diagnosis is None or diagnosis.sections is None or record.is_misdiagnosed:
+        return ""
+    if diagnosis.sql is not None:
+        return diagnosis.sql.headline
+    return " ".join(diagnosis.sections.cause[:2])
 
 
 def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Path | None) -> Run:
-    record = session.tracker.latest_injected
     view = session.view()
-    samples = _build_samples(view, record)
-    fault = _FaultResult() if record is None else _measure_fault(session, view, record, samples, demo_end)
-    status, reason = _decide_status(demo_end, fault.verdicts)
+    records = list_judged_records(session, demo_end)
+    samples = _build_samples(view, records)
+    fault = _measure_faults(session, view, records, samples, demo_end)
+    status, reason = _decide_status(demo_end, fault, view)
     reverts = demo_end.reverts
     intended = set[str]()
     for revert in reverts:
-        intended.update(revert.component.split(","))
+        intended.update(fault.deviated if revert.kind == COMMAND else revert.component.split(","))
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     impact = fault.impact
     outage_s, outage = summarize_outage(impact)
@@ -265,7 +336,7 @@ def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Pa
         ended_wall=demo.began_wall + length_s,  # Cluster time, which runs faster in a simulation.
         samples=samples,
         verdicts=fault.verdicts,
-        marks=_build_marks(demo, record),
+        marks=_build_marks(demo, records),
         intended=tuple(sorted(intended)),
         deviated=fault.deviated,
         unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(impact)),

@@ -23,13 +23,13 @@ async def show_elections(session: Session, stage: DemoStage, part: ScriptChapter
     """Watch the regions and report their elections until the presenter continues."""
     session.watch_regions(is_watching=True)
     try:
-        await _follow_elections(session, stage)
+        await _follow_elections(session, stage, part)
         await stage.wait_for_presenter(part)
     finally:
         session.watch_regions(is_watching=False)
 
 
-async def _follow_elections(session: Session, stage: DemoStage) -> None:
+async def _follow_elections(session: Session, stage: DemoStage, part: ScriptChapter) -> None:
     """Report how many regions lost their leader, and wait until each has a new one."""
     began = session.now()
 
@@ -43,6 +43,8 @@ async def _follow_elections(session: Session, stage: DemoStage) -> None:
         stage.print_line("PD returned no region list")
         return
     if not await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
+        if not part.caption:
+            stage.show_caption("PD lists a leader for every region.")
         return
     stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
 

@@ -6,19 +6,26 @@ import asyncio
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from console.cli import impact_waits
 from console.faults.safety.write_consent import suggest_config_remedy
+from console.faults.user_commands.command_run import MAX_UNDO_S
 from console.model.application import Period
 from console.model.clients.traffic_source import has_tidb
 from console.model.cluster import format_source
 from console.model.component import SERVER_ROLES, Role
 from console.model.exit_codes import ExitCode
-from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
+from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.health.cluster_level import Level, count_well
 from console.model.health.component_health import evaluate_components
 from console.model.injections.fault_record import FaultRecord
+from console.model.injections.refusal_code import RefusalCode
+from console.model.injections.user_command import COMMAND
+from console.model.platform import PlatformError
 from console.model.session.session_events import Noted
+from console.model.view import Mode
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import build_outcome
 from console.monitor.impact.lag import (
@@ -31,16 +38,21 @@ from console.monitor.observe.supervised_source import run_concurrently
 from console.monitor.state.client_metrics.builtin_load import has_client, is_serving_load
 from console.session.clients.application_controller import NotReadyError
 from console.session.clients.load_tool_controller import LoadToolError
+from console.session.fault_records.app_outcome import summarize_clients
 from console.suites.app.result import FaultTrial
+from console.util.structs import replace
 
 from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application
 from .captions import AudienceGuess
 from .check_chapters import ConsistencyChapters
-from .demo_run import DemoEnd, judge_demo
+from .demo_run import DemoEnd, judge_demo, list_judged_records
 from .detection_chapters import DetectionChapters
 from .election_chapter import show_elections
-from .script import ChapterAct, Script, ScriptChapter
+from .outage_chapter import show_outage
+from .rounds import Rounds
+from .script import FAULT_ACTS, ChapterAct, Script, ScriptChapter
+from .script_commands import build_command
 from .stage import MAX_DEMO_S, DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
 from .tuning_chapters import TuningChapters
@@ -55,6 +67,7 @@ LOAD_TIMEOUT_S = 30.0
 MIN_LOAD_INTERVALS = 10  # Reporting intervals to wait for before showing the throughput.
 AVERAGED_INTERVALS = 5
 RECOVERY_TIMEOUT_S = 90.0
+NOT_SIMULATED = "not run on the simulator"
 
 # Performs a chapter's action (`chapter.does`). Returns None to continue, or an exit code to end the demo.
 ChapterHandler = Callable[[ScriptChapter], Awaitable[int | None]]
@@ -69,6 +82,7 @@ class GuidedDemo:
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
         self._session = session
+        self._script = script
         self._chapters = script.chapter
         self._options = options
         self._stage = DemoStage(session, script, options)
@@ -76,11 +90,15 @@ class GuidedDemo:
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._tuning = TuningChapters(session, self._stage, self._note_deviation)
         self._detection = DetectionChapters(session, self._stage, options.detect_s, self._note_deviation)
-        self._injected_indexes: list[int] = []  # The chapters whose faults are still active.
+        self._rounds = Rounds(self._note_failed_command)
+        self._is_round_void = False  # The latest command has failed or was not run, so there is nothing to watch.
         self._app_trial: FaultTrial | None = None  # The verdict of an application demo.
-        self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # Any deviation makes the demo a failure.
-        self.fault_s = 0.0  # The longest duration limit among this demo's faults.
+
+    @property
+    def reverts(self) -> list[Revert]:
+        """The latest result for each fault."""
+        return self._rounds.reverts
 
     @property
     def target(self) -> str:
@@ -98,7 +116,9 @@ class GuidedDemo:
         Returns the exit code: 0 if done, 3 if refused, 4 if the rollback is incomplete, 6 if it could not run, and 130
         if aborted.
         """
+        self._session.present(self._script.shown_apps)
         self._session.set_demo(self)
+        self._session.sinks.add_sink(self._rounds)
         code = int(ExitCode.NOT_RUN)
         try:
             async with (
@@ -110,9 +130,8 @@ class GuidedDemo:
             code = ExitCode.INTERRUPTED
         finally:
             self._session.hide_opinion(hidden=False)  # Reveal any diagnosis that was hidden for a guess.
-            results = await self._session.operations.revert_all("the demo has ended", disarm=False)
-            self.reverts += results
-            if not _are_complete(results):
+            await self._revert_all("the demo has ended")
+            if not self._rounds.are_reverts_complete:
                 code = ExitCode.ROLLBACK
             await self._check.end_check()
             self._session.set_demo(None)
@@ -124,8 +143,8 @@ class GuidedDemo:
         remaining_acts = [each.does for each in self._chapters[self._stage.index :]]
         has_shown_result = remaining_acts == [ChapterAct.REPORT]
         if remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT]:
-            has_shown_result = not self._injected_indexes and self._is_healthy()
-        if code == ExitCode.INTERRUPTED and has_shown_result and _are_complete(self.reverts):
+            has_shown_result = not self._rounds.active_indexes and self._is_healthy()
+        if code == ExitCode.INTERRUPTED and has_shown_result and self._rounds.are_reverts_complete:
             code = ExitCode.OK
         return DemoEnd(
             code=code,
@@ -133,7 +152,9 @@ class GuidedDemo:
             reverts=self.reverts,
             skipped=self.skipped,
             detect_s=self._options.detect_s,
-            fault_s=self.fault_s,
+            fault_s=self._rounds.fault_s,
+            judged_ids=self._rounds.judged_ids,
+            unrun_count=list(self._stage.fault_labels.values()).count(NOT_SIMULATED),
             app_trial=self._app_trial,
         )
 
@@ -167,6 +188,8 @@ class GuidedDemo:
 
     async def _play_chapters(self) -> int:
         handlers: dict[ChapterAct, ChapterHandler] = {
+            ChapterAct.CAPTION: self._stage.wait_for_presenter,
+            ChapterAct.COMMAND: self._inject_fault,
             ChapterAct.HEALTH: self._show_health,
             ChapterAct.LOAD: self._show_load,
             ChapterAct.INJECT: self._inject_fault,
@@ -178,7 +201,9 @@ class GuidedDemo:
             ChapterAct.VERDICT: self._check.show_verdict,
             ChapterAct.STALE_READS: self._check.show_stale_reads,
             ChapterAct.APPLICATION: self._show_application,
-            ChapterAct.OUTAGE: self._tuning.show_outage,
+            ChapterAct.OUTAGE: self._tuning.show_outage
+            if self._script.needs_simulator
+            else partial(show_outage, self._session, self._stage),
             ChapterAct.TUNE: self._tuning.tune_stores,
             ChapterAct.REVERT: self._revert_fault,
             ChapterAct.REPORT: self._show_report,
@@ -186,20 +211,26 @@ class GuidedDemo:
         while self._stage.index < len(self._chapters):
             chapter = self._chapters[self._stage.index]
             try:
-                self._open_chapter(chapter)
-                exit_code = await handlers[chapter.does](chapter)
-                if exit_code is not None:
-                    return exit_code
+                if not self._is_void(chapter):
+                    self._open_chapter(chapter)
+                    exit_code = await handlers[chapter.does](chapter)
+                    if exit_code is not None:
+                        return exit_code
                 self._stage.index += 1
             except WentBackError:
                 await self._go_back()
-        return ExitCode.OK if _are_complete(self.reverts) else ExitCode.ROLLBACK
+        return ExitCode.OK
+
+    def _is_void(self, chapter: ScriptChapter) -> bool:
+        return self._is_round_void and chapter.does in FAULT_ACTS and chapter.does is not ChapterAct.REVERT
 
     async def _go_back(self) -> None:
         if self._chapters[self._stage.index].does is ChapterAct.TUNE:
             await self._tuning.restore_defaults()
         self._stage.open_previous()
-        if any(index >= self._stage.index for index in self._injected_indexes):
+        while self._stage.index and self._is_void(self._chapters[self._stage.index]):
+            self._stage.open_previous()
+        if any(index >= self._stage.index for index in self._rounds.active_indexes):
             await self._revert_all("returning to the previous chapter")
 
     async def _show_health(self, chapter: ScriptChapter) -> int | None:
@@ -316,37 +347,99 @@ class GuidedDemo:
         return is_serving_load(self._session.view().cluster)
 
     async def _inject_fault(self, chapter: ScriptChapter) -> int | None:
-        expected_refusal = chapter.refused  # A refusal code, if the chapter demonstrates the guard.
-        if not self._injected_indexes and not self._check.is_refused:
-            await self._check.start_in_background()
-        await self._stage.wait_for_presenter(chapter, next_step="injects the fault")
-        if not expected_refusal:
+        if not self._rounds.active_indexes:
+            await self._prepare_clients()
+        is_command = chapter.does is ChapterAct.COMMAND
+        await self._stage.wait_for_presenter(
+            chapter, next_step="runs the command" if is_command else "injects the fault"
+        )
+        if not chapter.refused:
             await self._check.wait_for_baseline()
+            await self._wait_for_app_baseline()
             self._stage.show_caption(f"Now: {self._describe_fault(chapter)}")
-        later_chapters = self._chapters[self._stage.index + 1 :]
-        will_ask_for_guess = any(each.does is ChapterAct.GUESS for each in later_chapters)
-        self._session.hide_opinion(hidden=will_ask_for_guess)
+        rest_of_round = takewhile(lambda each: each.does is not ChapterAct.REVERT, self._chapters[self._stage.index :])
+        self._session.hide_opinion(hidden=any(each.does is ChapterAct.GUESS for each in rest_of_round))
         self._detection.reset()
+        self._guess.reset()
+        self._is_round_void = False
 
-        request = InjectionRequest(chapter.kind, self._choose_target(chapter), chapter.params)
-        result = await self._session.operations.inject(request)
+        result = await self._request_fault(chapter)
         if isinstance(result, Refusal):
-            if result.code == expected_refusal:
-                self._stage.show_caption(f"Refused by the guard: {result.reason}.")
-                self._stage.print_line(f"refused, as expected ({result.code}): {result.reason}")
-                await self._stage.wait_for_presenter(chapter)
-                return None
-            self._note_deviation(f"refused ({result.code}): {result.reason}")
-            return ExitCode.REFUSED
-
-        self._injected_indexes.append(self._stage.index)
-        if expected_refusal:
-            self._note_deviation(f"the guard should have refused this ({expected_refusal})")
+            return await self._show_refusal(chapter, result)
         first = result[0]
-        duration_s = first.expires_wall - first.began_wall
-        self.fault_s = max(self.fault_s, duration_s)
-        self._stage.print_line(f"{first.kind} on {first.component} for up to {duration_s:.0f}s")
+        self._is_round_void = is_command and self._session.is_embedded and not chapter.simulate
+        self._rounds.add_round(self._stage.index, result, is_judged=not self._is_round_void)
+        if chapter.refused:
+            self._note_deviation(f"the guard should have refused this ({chapter.refused})")
+        self._stage.print_line(
+            f"{first.kind} on {first.component} for up to {first.expires_wall - first.began_wall:.0f}s"
+        )
+        if self._is_round_void:
+            self._stage.fault_labels[first.id] = NOT_SIMULATED
+            await self._show_notice(chapter, "The simulator runs no commands, so this round has no effect.")
+        elif is_command and self._session.is_embedded:
+            self._stage.print_line(f"the simulator stages {chapter.simulate} instead of running the command")
         return None
+
+    async def _prepare_clients(self) -> None:
+        """Start the consistency check. A simulated cluster also gets the clients that a real one would have."""
+        has_load_chapter = any(each.does is ChapterAct.LOAD for each in self._chapters)
+        if not has_load_chapter and self._session.is_embedded and self._needs_built_in_load():
+            await self._start_load()
+            await self._report_throughput()
+        if not self._check.is_refused:
+            await self._check.start_in_background()
+
+    async def _wait_for_app_baseline(self) -> None:
+        def has_baseline() -> bool:
+            return impact_waits.has_sql_baseline(self._session.view())
+
+        if (self._session.mode is Mode.LIVE or self._session.view().cluster.apps.loads) and not has_baseline():
+            self._stage.show_caption("Measuring the baseline of each app.")
+            await self._stage.wait_until(has_baseline, impact_waits.SQL_BASELINE_TIMEOUT_S)
+
+    async def _request_fault(self, chapter: ScriptChapter) -> tuple[Injection, ...] | Refusal:
+        title = "" if chapter.refused else chapter.title
+        request = InjectionRequest(chapter.kind, "", chapter.params, chapter.duration_s, title=title)
+        if chapter.does is not ChapterAct.COMMAND:
+            return await self._session.operations.inject(replace(request, selector=self._choose_target(chapter)))
+        try:
+            command = await build_command(self._session, self._script, chapter)
+        except PlatformError as error:
+            return Refusal(RefusalCode.NOT_HERE, str(error))
+        return await self._session.operations.inject(replace(request, kind=COMMAND, command=command))
+
+    async def _show_refusal(self, chapter: ScriptChapter, refusal: Refusal) -> int | None:
+        if refusal.code == chapter.refused:
+            self._stage.show_caption(f"Refused by the guard: {refusal.reason}.")
+            self._stage.print_line(f"refused, as expected ({refusal.code}): {refusal.reason}")
+            await self._stage.wait_for_presenter(chapter)
+            return None
+        if chapter.does is not ChapterAct.COMMAND or not refusal.code.was_attempted:
+            self._note_deviation(f"refused ({refusal.code}): {refusal.reason}")
+            if not self._options.auto:
+                self._stage.show_caption(f"The demo cannot continue: {self._session.mask_output(refusal.reason)}.")
+                await self._stage.wait_for_presenter(chapter, next_step="ends the demo")
+            return ExitCode.REFUSED
+        # The other rounds still deserve their result.
+        self._session.update_records()
+        record = self._session.tracker.latest_injected
+        self._note_failed_command(
+            record.injection if record is not None and record.kind == COMMAND else "", refusal.reason
+        )
+        await self._show_notice(chapter, "The command failed, so this round is skipped. The timeline has the reason.")
+        return None
+
+    def _note_failed_command(self, injection: str, reason: str) -> None:
+        self._is_round_void = True
+        self._stage.fault_labels[injection] = "failed"
+        self._session.hide_opinion(hidden=False)
+        self._note_deviation(self._session.mask_output(reason.removeprefix(f"{COMMAND} on cluster: ")))
+
+    async def _show_notice(self, chapter: ScriptChapter, text: str) -> None:
+        self._stage.show_caption(text)
+        self._stage.print_line(text)
+        await self._stage.wait_for_presenter(chapter)
 
     def _choose_target(self, chapter: ScriptChapter) -> str:
         if self._tuning.target:
@@ -379,11 +472,21 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(chapter)
 
     async def _revert_fault(self, chapter: ScriptChapter) -> None:
+        await self._end_round()
+        await self._stage.wait_for_presenter(chapter)
+
+    async def _end_round(self) -> None:
+        """Revert the active faults, and wait until the cluster and its clients have recovered."""
         results = await self._revert_all("demo revert step")
         if not results:
             self._stage.show_caption("The fault already ended; there is nothing to revert.")
         for result in results:
             self._report_revert(result)
+        if any(result.kind == COMMAND and result.outcome is Outcome.PARTIAL for result in results):
+            self._stage.show_caption("The undo is still running.")
+            await self._stage.wait_until(self._have_reverts_settled, MAX_UNDO_S)
+        if any(result.outcome is Outcome.FAILED for result in self.reverts):
+            self._stage.show_live_caption(self._describe_recovery)
 
         # Keep the consistency check running during recovery. If it finds a violation, stop it, because the violation's
         # incident stays open until the check ends.
@@ -394,6 +497,11 @@ class GuidedDemo:
         if not self._is_healthy() and self._is_fault_over():  # A new PD leader may still lack a store heartbeat.
             await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S)
 
+        await self._stage.wait_until(
+            lambda: impact_waits.is_impact_final(self._session.tracker.latest_injected, self._session.view()),
+            impact_waits.RECOVERY_TIMEOUT_S,
+        )
+
         if results and not self._has_guess:
             self._stage.show_live_caption(self._describe_recovery)
         if self._is_healthy():
@@ -401,9 +509,16 @@ class GuidedDemo:
         else:
             self._stage.print_line(f"the cluster is not healthy yet: {self._describe_unhealthy()}")
         await self._check.end_check()
-        await self._stage.wait_for_presenter(chapter)
+
+    def _have_reverts_settled(self) -> bool:
+        return all(each.state.stuck for each in self._session.view().active)
 
     def _describe_recovery(self) -> str:
+        if not self._rounds.are_reverts_complete:
+            return "The revert is incomplete, so the fault may still be active; the console keeps trying."
+        record = self._session.tracker.latest_injected
+        if self._is_healthy() and record is not None and any(app.periods for app in record.impact.apps.values()):
+            return f"The fault is reverted and the cluster is healthy. Impact: {summarize_clients(record)}."
         if self._is_healthy():
             return "The fault is fully reverted and the cluster is healthy."
         return f"The fault is reverted. {self._describe_health()}"
@@ -417,6 +532,8 @@ class GuidedDemo:
         self._stage.print_line(f"{result.kind} on {result.component}: {result.outcome.value} in {result.seconds:.1f}s")
         for message in result.verified:
             self._stage.print_line(f"    {message}")
+        if result.outcome is not Outcome.COMPLETE:
+            self._stage.print_line(f"    {self._session.mask_output(result.detail)}")
         if self._has_guess:
             truth = self._guess.compare_with_truth(result.kind, result.component)
             self._stage.show_caption(truth)
@@ -448,12 +565,17 @@ class GuidedDemo:
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)
-        self.reverts += results
-        self._injected_indexes.clear()
+        self._rounds.add_reverts(results)
+        self._rounds.active_indexes.clear()
         return results
 
     async def _show_report(self, chapter: ScriptChapter) -> None:
-        await self._check.end_check()
+        if self._rounds.active_indexes and not any(
+            each.does in FAULT_ACTS for each in self._chapters[self._stage.index :]
+        ):
+            await self._end_round()  # The script has no revert chapter for it, and the verdict needs the recovery.
+        if not self._rounds.active_indexes:
+            await self._check.end_check()
         record = self._session.tracker.latest_injected
         comparison = self._tuning.summarize()
         run = self._session.diagnoser.find_run(record.incident) if record is not None else None
@@ -494,8 +616,16 @@ class GuidedDemo:
         This is the verdict on the app if the demo tested one, or the tuning comparison if there is one. Otherwise, it
         summarizes the outcome of the fault.
         """
-        outcome = build_outcome(record)
-        summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
+        check = self._session.consistency.state
+        records = list_judged_records(self._session, self.summarize_end(ExitCode.OK))
+        if comparison:
+            summary = comparison
+        elif len(records) == 1:
+            summary = captions.summarize_demo(
+                replace(build_outcome(records[0]), clients=summarize_clients(records[0])), check
+            )
+        else:
+            summary = captions.summarize_rounds(records, check)
         if any(each.does is ChapterAct.APPLICATION for each in self._chapters):
             self._app_trial = evaluate_application(self._session.cluster, self._session.view().impact, record)
         if self._app_trial is not None:
@@ -503,8 +633,8 @@ class GuidedDemo:
             self._stage.print_line(summary)
             if self._app_trial.verdict.is_failure:
                 self._stage.mark_failed()
-        self._stage.result = judge_demo(self._session, record, self.summarize_end(ExitCode.OK))
-        self._stage.show_caption(summary)
+        self._stage.result = judge_demo(self._session, self.summarize_end(ExitCode.OK))
+        self._stage.show_caption(f"{self._chapters[self._stage.index].caption} {summary}".strip())
 
     def _print_milestones(self, record: FaultRecord) -> None:
         for milestone, reached_at in captions.list_milestones(record):
@@ -518,19 +648,19 @@ class GuidedDemo:
         caption = chapter.shown_caption
         if chapter.does is ChapterAct.GUESS:
             self._guess.requested = True
-        if chapter.does is ChapterAct.INJECT:  # The fault is not injected until the presenter continues.
+        if chapter.does in (
+            ChapterAct.INJECT,
+            ChapterAct.COMMAND,
+        ):  # The fault is not injected until the presenter continues.
             caption = f"Next: {self._describe_fault(chapter)}"
         self._stage.show_caption(caption)
         self._stage.print_line("")
 
     def _describe_fault(self, chapter: ScriptChapter) -> str:
-        return f"{chapter.kind} on {self._options.target}." if self._options.target else chapter.shown_caption
+        is_overridden = self._options.target and chapter.does is ChapterAct.INJECT
+        return f"{chapter.kind} on {self._options.target}." if is_overridden else chapter.shown_caption
 
     def _note_deviation(self, text: str) -> None:
         self.deviations.append(text)
         self._session.emit(Noted(self._session.now(), "demo", text, "warn"))
         self._stage.print_line(text)
-
-
-def _are_complete(reverts: Sequence[Revert]) -> bool:
-    return all(revert.outcome is Outcome.COMPLETE for revert in reverts)

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from console.model.cluster import EMPTY_MAPPING
 from console.model.view import Chapter
 from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
 
 NOTES_FILE_NAME = "demo-notes.json"
 CHECK_PERIOD_S = 0.25
+MAX_LINE_LENGTH = 5000  # The legend can name 64 apps.
 TIME_PERIOD_S = 15.0  # How often the elapsed time is printed.
 _CHAPTER_KEYS = {"number", "total", "title", "caption", "notes", "following"}
 
@@ -24,13 +26,14 @@ class NotesFile:
     def __init__(self, home: Path) -> None:
         self._path = home / NOTES_FILE_NAME
         self._began = time.time()
-        self._shown_number = 0
+        self._shown: tuple[int, str] = (0, "")
 
-    def write_chapter(self, chapter: Chapter) -> None:
-        """Write the chapter if it differs from the last one written."""
-        if chapter.number == self._shown_number:
+    def write_chapter(self, chapter: Chapter, legend: Mapping[str, str] = EMPTY_MAPPING) -> None:
+        """Write the chapter and the real name of each masked app, unless they were the last ones written."""
+        apps = ", ".join(f"{alias} is {name}" for alias, name in legend.items())
+        if (chapter.number, apps) == self._shown:
             return
-        self._shown_number = chapter.number
+        self._shown = (chapter.number, apps)
         self._write_file(
             {
                 "began": self._began,
@@ -40,11 +43,12 @@ class NotesFile:
                 "caption": chapter.caption,
                 "notes": chapter.notes,
                 "following": chapter.following,
+                "apps": apps,
             }
         )
 
     def write_end(self) -> None:
-        self._write_file({"began": self._began, "over": time.time()})
+        self._write_file({"began": self._began, "over": time.time(), "apps": self._shown[1]})
 
     def _write_file(self, data: dict[str, object]) -> None:
         try:
@@ -77,6 +81,8 @@ def follow_demo(
         has_ended = "over" in data
         # An end marker that is already there at the first read belongs to an earlier demo.
         if has_changed and has_ended and previous_text:
+            if data.get("apps"):  # The result and its report use the same aliases.
+                print_text(clean_line(f"  apps   {data['apps']}", MAX_LINE_LENGTH))
             print_text(f"{_format_elapsed(data)}  the demo has ended")
             return
 
@@ -84,7 +90,7 @@ def follow_demo(
         if has_changed and not has_ended:
             printed_at = time.time()
             for line in format_chapter(data):
-                print_text(clean_line(line, 600))
+                print_text(clean_line(line, MAX_LINE_LENGTH))
         elif is_running and print_clock is not None:
             print_clock(f"{_format_elapsed(data)}  {clean_line(data['title'], 60)}")
         elif is_running and time.time() - printed_at >= TIME_PERIOD_S:
@@ -102,6 +108,8 @@ def format_chapter(data: dict[str, object]) -> list[str]:
         f"  says   {data['caption']}",
         f"  notes  {data['notes'] or '-'}",
     ]
+    if data.get("apps"):
+        lines.append(f"  apps   {data['apps']}")
     return [*lines, f"  next   {data['following'] or 'the end'}"]
 
 

@@ -9,6 +9,8 @@ from console.model.servers.election_settings import RaftSettings, find_slowest, 
 from console.monitor.diagnose.election_text import describe_raft_wait, format_setting
 from console.util.formatting import format_duration
 
+from .outage_chapter import SETTLED_S
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -19,7 +21,6 @@ if TYPE_CHECKING:
 
 TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
 OUTAGE_TIMEOUT_S = 60.0
-SETTLED_S = 4.0  # Wait this long after recovery for further stalls, as regions elect leaders at different times.
 REBALANCE_TIMEOUT_S = 120.0
 NEXT_STEP = "Measure it on real TiKV: chaos-console experiment tune domain-n-1"
 

@@ -130,6 +130,7 @@ class Chapter(Struct, frozen=True):
     has_failed: bool = False  # the caption reports a failed test
     tuned_settings: str = ""  # the settings that the demo changed, with their old and new values
     result: ResultSummary | None = None  # the demo's verdict, in the chapter that shows it
+    speed: float = 1.0  # how much faster than real time a screencast plays at this moment
 
 
 class ExperimentEntry(Struct, frozen=True):

@@ -27,9 +27,9 @@ class Ingestion:
         self._fed_t = 0.0  # time of the last observation
         self._aliases: SqlAliases | None = None
 
-    def present(self) -> None:
+    def present(self, aliases: SqlAliases) -> None:
         """Hide SQL user and database names from now on. The recording keeps them."""
-        self._aliases = SqlAliases()
+        self._aliases = aliases
         detection = self._parts.resources.pipeline.detection
         detection.cluster = self._aliases.mask_cluster(detection.cluster)
 

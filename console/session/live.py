@@ -19,6 +19,7 @@ from console.model.session.session_events import Noted
 from console.model.view import Chapter, ComponentDetails, View
 from console.monitor.detect.crashes import ExpectedExit, list_crashes, list_expected_exits
 from console.util.own_process import BEAT_S
+from console.util.private_text import hide_private
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -29,6 +30,7 @@ from .lifecycle import close_parts, start_background_tasks
 from .operations import Operations
 from .parts import SessionParts
 from .resources import Experiments
+from .sql_aliases import SqlAliases
 from .view_builder import build_view
 
 FIRST_FRAME_TIMEOUT_S = 1.0  # after this, draw the cluster even without a PD leader
@@ -61,7 +63,7 @@ class Session(SessionParts):
     _chapter: Chapter | None = None
     _result_chapter: tuple[float, Chapter] | None = None  # The last demo's verdict, and when it was shown.
     _demo: Demo | None = None
-    _is_presentation_mode: bool = False  # a demo is running or has run
+    _aliases: SqlAliases | None = None  # set in presentation mode: a demo is running or has run
     _are_incidents_hidden: bool = False  # True while participants are guessing the fault
     _closing: asyncio.Task[tuple[Revert, ...]] | None = None
 
@@ -210,9 +212,8 @@ class Session(SessionParts):
             return self._view
         self.pipeline.measure_impact()  # first, so that the records show the same moment
         self.update_records()
-        view = build_view(
-            self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presentation_mode
-        )
+        mask_output = None if self._aliases is None else self.mask_output
+        view = build_view(self, why_simulated=self.why_simulated, chapter=self._chapter, mask_output=mask_output)
         if self._result_chapter is not None and not list_injected_since(view.fault_records, self._result_chapter[0]):
             view = replace(view, result_chapter=self._result_chapter[1])
         self._view = remove_opinion(view) if self._are_incidents_hidden else view
@@ -336,11 +337,25 @@ class Session(SessionParts):
     def set_demo(self, demo: Demo | None) -> None:
         """Route the presenter's keys to a demo, or to none. Setting a demo enables presentation mode permanently."""
         self._demo = demo
-        if demo is not None and not self._is_presentation_mode:
-            self._is_presentation_mode = True
-            self.timeline.present()
-            self._ingestion.present()
+        if demo is not None:
+            self.present()
+
+    def present(self, shown_apps: Sequence[str] = ()) -> None:
+        """Enable presentation mode, which masks all SQL apps but these. Later calls change nothing."""
+        if self._aliases is None:
+            self._aliases = SqlAliases(shown_apps)
+            self.timeline.present(self.mask_output)
+            self._ingestion.present(self._aliases)
             self.changes.note_change()
+
+    @property
+    def app_legend(self) -> dict[str, str]:
+        """The real name of each masked app."""
+        return {} if self._aliases is None else self._aliases.legend
+
+    def mask_output(self, text: str) -> str:
+        """Prepare text that quotes a user's command for the audience."""
+        return text if self._aliases is None else hide_private(self._aliases.mask_text(text))
 
     def hide_opinion(self, hidden: bool) -> None:
         """Hide or show incidents and diagnoses, for when participants are guessing the fault."""

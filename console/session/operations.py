@@ -19,6 +19,7 @@ from console.model.fault import (
     ASKED_FOR,
     CONSOLE_EXITED,
     DURATION_OVER,
+    ENDED_EARLY,
     HOST_REBOOTED,
     LATE_CALL,
     Availability,
@@ -379,6 +380,8 @@ class Operations:
         assert self.actor is not None
         due = [each for each in self.actor.live if each.id in ids]
         text = _DUE_WORDING.get(reason, reason)
+        if reason.startswith(ENDED_EARLY) and any(each.kind == COMMAND for each in due):
+            text = ENDED_EARLY  # The reason quotes its output, which the demo masks and reports.
         notes = [f"{each.kind} on {each.place if len(due) > 1 else each.component} {text}" for each in due]
         for note in dict.fromkeys(notes):  # The injections of a host or zone fault share one note.
             self._emit(Noted(self._now(), "console", note))

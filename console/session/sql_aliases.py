@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
@@ -24,10 +25,26 @@ class SqlAliases:
     """Renames apps to `app1`, `app2` and so on before the pipeline sees them, so that no text can contain a real name.
 
     Users and databases that are not apps become `HIDDEN_NAME`.
+
+    Args:
+        shown_names: These keep their names, in any letter case.
     """
 
-    def __init__(self) -> None:
-        self._aliases = {OTHER_APPS: OTHER_APPS}
+    def __init__(self, shown_names: Iterable[str] = ()) -> None:
+        self._shown_names = {name.casefold() for name in (*shown_names, OTHER_APPS)}
+        self._aliases: dict[str, str] = {}
+
+    @property
+    def legend(self) -> dict[str, str]:
+        """The real name of each alias."""
+        return {alias: name for name, alias in self._aliases.items()}
+
+    def mask_text(self, text: str) -> str:
+        """Rename the known apps in a command's output, which is not an observation."""
+        by_name = {name.casefold(): alias for name, alias in self._aliases.items()}
+        names = "|".join(map(re.escape, sorted(self._aliases, key=len, reverse=True)))
+        pattern = rf"(?i)(?<![\w-])(?:{names})(?![\w-])"
+        return re.sub(pattern, lambda match: by_name.get(match[0].casefold(), HIDDEN_NAME), text) if names else text
 
     def mask_observation(self, obs: Observation) -> Observation:
         if obs.src != SQL_MONITOR:
@@ -53,7 +70,12 @@ class SqlAliases:
         return replace(cluster, apps=apps, sql=sql)
 
     def _assign_alias(self, app: str) -> str:
-        return self._aliases.setdefault(app, f"app{len(self._aliases)}")
+        if app.casefold() in self._shown_names:
+            return app
+        if app not in self._aliases:
+            taken = {*self._shown_names, *self._aliases.values()}
+            self._aliases[app] = next(f"app{n}" for n in itertools.count(1) if f"app{n}" not in taken)
+        return self._aliases[app]
 
     def _rename[Value](self, by_app: Mapping[str, Value]) -> dict[str, Value]:
         return {self._assign_alias(name): value for name, value in by_app.items()}
@@ -88,7 +110,9 @@ class SqlAliases:
         )
 
     def _mask_name(self, name: str) -> str:
-        return name and self._aliases.get(name, HIDDEN_NAME)
+        if not name or name.casefold() in self._shown_names:
+            return name
+        return self._aliases.get(name) or self._aliases.get(name.lower(), HIDDEN_NAME)
 
     def _mask_table(self, target: str) -> str:
         """Mask `database.table` or `database`."""

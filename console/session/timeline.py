@@ -15,6 +15,7 @@ from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.fault import InjectionState, Outcome
 from console.model.injections.fault_record import FaultRecord
+from console.model.injections.user_command import COMMAND
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
 from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
 from console.model.session.session_events import (
@@ -83,6 +84,7 @@ class Timeline:
         self._events: tuple[TimelineEvent, ...] = ()
         self._is_outdated = False
         self._is_presented = False
+        self._mask_output: Callable[[str], str] = str
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}  # whether each source was available at its last report
         self._failure_counts = Counter[str]()  # by source
@@ -163,8 +165,13 @@ class Timeline:
         text = clean_line(text, MAX_LINE_LENGTH)
         return hide_private(text) if self._is_presented else text
 
-    def present(self) -> None:
-        """Enable presentation mode, which removes private details from all past and future events."""
+    def present(self, mask_output: Callable[[str], str] = str) -> None:
+        """Enable presentation mode, which removes private details from all past and future events.
+
+        Args:
+            mask_output: Applies to the result of a revert, which can quote a user's command.
+        """
+        self._mask_output = mask_output
         self._is_presented = True
         logged = list(self._log)
         self._log.clear()
@@ -315,7 +322,8 @@ class Timeline:
             case Noted():
                 self.add_event(event.t, event.source, event.text, event.tone)
             case Refused():
-                refusal = f"{event.kind} {event.selector}: {event.refusal.reason}"
+                reason = self._mask_output(event.refusal.reason) if event.kind == COMMAND else event.refusal.reason
+                refusal = f"{event.kind} {event.selector}".strip() + f": {reason}"
                 self._log_event(
                     TimelineEvent(event.t, "guard", f"{event.refusal.label} {refusal}", "warn", refusal=refusal)
                 )
@@ -330,7 +338,8 @@ class Timeline:
                 text = f"{injection.kind} on {injection.component}: {result}"
                 self.add_event(event.verified, "external", text, "warn" if is_forgotten else "good")
             case Reverted(t, result):
-                text = f"{result.kind} on {result.component}: {result.outcome.value}, {result.detail}"
+                detail = self._mask_output(result.detail) if result.kind == COMMAND else result.detail
+                text = f"{result.kind} on {result.component}: {result.outcome.value}, {detail}"
                 self.add_event(t, "revert", text, _TONE_BY_OUTCOME[result.outcome])
             case RunEnded(t, run):
                 self.add_event(t, "operator", f"experiment {run.experiment.name}: {run.status.value}", "act")

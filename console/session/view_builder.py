@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from console.model.cluster import Cluster
+from console.model.fault import Injection
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
+from console.model.injections.user_command import COMMAND
 from console.model.labs.lab_check import ForeignFault
-from console.model.view import Chapter, View
+from console.model.view import Chapter, RevertProgress, View
 from console.util.private_text import hide_private
 from console.util.structs import replace
 
@@ -16,8 +20,11 @@ from .parts import SessionParts
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
 
 
-def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, is_presented: bool) -> View:
-    """Build the current view. If `is_presented` is true, private details are hidden from the audience."""
+def build_view(
+    parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, mask_output: Callable[[str], str] | None
+) -> View:
+    """Build the current view. With `mask_output`, private details are hidden from the audience."""
+    is_presented = mask_output is not None
     resources = parts.resources
     cluster = resources.pipeline.cluster
     actor = resources.actor
@@ -45,7 +52,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         is_presented=is_presented,
         journal=journal_error,
         unsent_alert=parts.unsent_alerts.message,
-        injections=parts.list_shown_injections(),
+        injections=_mask_notes(parts.list_shown_injections(), mask_output or str),
         foreign_faults=_list_foreign_faults(parts, is_presented=is_presented),
         foreign_faults_doubt=parts.foreign_faults.doubt,
         limit=limit,
@@ -58,7 +65,7 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         has_model=parts.policy.has_model,
         impact=resources.pipeline.measure_impact(),
         timeline=parts.timeline.events,
-        revert=parts.operations.progress,
+        revert=_mask_results(parts.operations.progress, mask_output or str),
         chapter=chapter,
         load_on=is_load_running(cluster),
         starting=starting,
@@ -66,6 +73,17 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         experiment=experiment,
     )
     return apply_records(parts.operations.launcher.add_to_view(view), parts.tracker.records)
+
+
+def _mask_notes(injections: tuple[Injection, ...], mask: Callable[[str], str]) -> tuple[Injection, ...]:
+    return tuple(replace(each, note=mask(each.note)) if each.kind == COMMAND else each for each in injections)
+
+
+def _mask_results(progress: RevertProgress | None, mask: Callable[[str], str]) -> RevertProgress | None:
+    if progress is None:
+        return None
+    results = (replace(each, detail=mask(each.detail)) if each.kind == COMMAND else each for each in progress.results)
+    return replace(progress, results=tuple(results))
 
 
 def _list_foreign_faults(parts: SessionParts, *, is_presented: bool) -> tuple[ForeignFault, ...]:

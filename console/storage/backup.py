@@ -12,6 +12,7 @@ from typing import Any
 
 import aiosqlite
 
+from console.model.fault import UNTIL_REVERTED
 from console.util.safe_output import clean_structure, strip_unprintable
 from console.util.secrets import redact_secrets
 
@@ -132,6 +133,8 @@ def _export_value(column: str, value: Any, is_printed: bool) -> Any:
     if not isinstance(value, str):
         return clean_structure(value) if isinstance(value, float) else value  # JSON has no infinity.
     stored = _decode_json(value) if column in _JSON_COLUMNS else value
+    if column == "undo" and isinstance(stored, dict):
+        stored.pop(UNTIL_REVERTED, None)  # Patterns cannot find every secret in a command or its environment.
     exported = redact_secrets(value) if stored is value else clean_structure(stored)
     # Redaction takes most of the time, so it is repeated only if it could find something new.
     if is_printed and (exported != stored or strip_unprintable(value) != value):

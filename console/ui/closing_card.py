@@ -22,6 +22,7 @@ from console.model.results.checklist import Checklist, ChecklistRow, ScenarioCha
 from console.model.session.tasks import Task
 from console.model.view import Mode, View
 from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
+from console.session.fault_records.app_outcome import summarize_clients
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.private_text import hide_private
@@ -74,6 +75,10 @@ class ClosingCard:
     def _has_stall(self) -> bool:
         return any(record.impact.stalled_s for record in self._faults.values())
 
+    @property
+    def _is_comparison(self) -> bool:
+        return self._chapter is not None and bool(self._chapter.tuned_settings)
+
     def build_result(self) -> Checklist:
         view = self._view
         rows = [self._build_fault_row(number, record) for number, record in self._faults.items()]
@@ -118,7 +123,7 @@ class ClosingCard:
         """Return the times of a single fault, or the stalls of the faults that a demo compares."""
         times = {}
         for record in self._faults.values():
-            if label := self._fault_labels.get(record.injection):
+            if self._is_comparison and (label := self._fault_labels.get(record.injection)):
                 times[f"stall {label}"] = record.impact.stalled_s
             elif self._fault_count == 1:
                 outcome = build_outcome(record)
@@ -137,15 +142,21 @@ class ClosingCard:
 
     def _build_fault_row(self, number: int, record: FaultRecord) -> ChecklistRow:
         outcome = build_outcome(record)
-        title = self._hide_names(outcome.title)
+        fault_name = self._hide_names(outcome.title)
+        round_title = self._hide_names(record.injections[0].title)
+        title = round_title or fault_name
         if label := self._fault_labels.get(record.injection):
             title = f"{title}, {label}"
         duration_text = "ongoing" if record.ended is None else format_duration(record.ended - record.began)
+        is_numbered = self._fault_count == 1 or re.search(rf"\b{number}\b", round_title)
+        # Round titles and app names need the room.
+        cell = ("injected", fault_name) if round_title else ("PD noticed", _describe_notice(outcome, record))
+        has_run = not label or self._is_comparison
         return ChecklistRow(
-            name=f"{number} {title}" if self._fault_count > 1 else title,
-            figure=_describe_detection(outcome),
-            extra_cells=(("lasted", duration_text), ("PD noticed", _describe_notice(outcome, record))),
-            clients=outcome.client_effect,
+            name=title if is_numbered else f"{number} {title}",
+            figure=_describe_detection(outcome) if has_run or outcome.detected_s is not None else "—",
+            extra_cells=(("lasted", duration_text), cell),
+            clients=summarize_clients(record, names_clients=False),
         )
 
     def _list_facts(self) -> list[tuple[str, str]]:
@@ -223,7 +234,12 @@ class ClosingCard:
 
     def _list_checks(self) -> list[CheckState]:
         cluster = self._view.cluster
-        return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
+        checks = [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
+        return [
+            each
+            for each in checks
+            if each.analysis.checked or each.is_running or each.analysis.verdict is Verdict.VIOLATED
+        ]
 
     def _describe_coverage(self, check: CheckState) -> str:
         wholly_checked = []

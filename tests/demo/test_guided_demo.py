@@ -94,6 +94,14 @@ class DemoSession:
 
     actor = None
     mode = Mode.LIVE
+    is_embedded = False
+    sinks = SimpleNamespace(add_sink=lambda _: None)
+
+    def present(self, shown_apps: object) -> None:
+        pass
+
+    def mask_output(self, text: str) -> str:
+        return text
 
     @property
     def clock(self) -> Any:
@@ -114,7 +122,7 @@ class DemoSession:
         )
         return SimpleNamespace(run=run if self.injected else None, streaming=False, find_run=lambda _: run)
 
-    def diagnose(self, *, is_automatic: bool) -> str:
+    def diagnose(self, incident: str, *, is_automatic: bool) -> str:
         assert is_automatic
         return "asked"
 
@@ -149,7 +157,9 @@ class DemoSession:
 
     @property
     def tracker(self) -> Any:
-        return SimpleNamespace(latest_injected=self.view().latest_record)
+        return SimpleNamespace(
+            latest_injected=self.view().latest_record, find_record=lambda _: self.view().latest_record
+        )
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         if self.refusal is not None:

@@ -32,6 +32,7 @@ EXPECTED_LINES = {
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",  # The fault type and target are secret.
+    "game-day": "rules: read-only on tidb",
     "tuning": "Simulated stall: ",
     "app": "the cluster has recovered, but the app is still down after",
 }
@@ -42,7 +43,7 @@ EXPECTED_LINES = {
 @pytest.mark.sampled(every=3)
 def test_script_plays_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
-    finished = play_demo(load_scripts()[name], seed=2)
+    finished = play_demo(load_scripts()[name], seed=2, tidb=2 * load_scripts()[name].needs_tidb)
     lines = [line for _, _, line in finished.lines]
     assert finished.code == 0
     assert not [line for line in lines if line.startswith(("deviation", "the cluster is not healthy yet"))]
@@ -141,7 +142,13 @@ def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, message: 
     [
         ('does = "dance"', "unknown choice 'dance'"),
         ('does = "injekt"', "did you mean 'inject'"),
-        ('caption = "x"', "missing required field `does`"),
+        ('title = "x"', "requires does or caption"),
+        ('run = "true"\nundo = "true"', 'set does = "command"'),
+        ('does = "command"\nrun = "true"', "requires undo"),
+        ('does = "command"\nundo = "true"', "requires run"),
+        ('does = "command"\nrun = "a\\u001b[2K"\nundo = "true"', "control character"),
+        ('does = "command"\nrun = "a"\nundo = "b"\nsimulate = "readonly"', "did you mean 'read-only'"),
+        ('does = "command"\nrun = "a"\nundo = "b"\nduration_s = 601', "duration must be"),
         ('does = "health"\nspoken = 1', "spoken"),  # an unknown field
         ('does = "health"\nread_s = "long"', "read_s: Expected"),
         ('does = "health"\nread_s = -1', "seconds, got -1"),
@@ -194,8 +201,8 @@ def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pyt
         demo.main(["--sim", "--auto", "--plain", *option], standalone_mode=False)
 
 
-def test_recording_refuses_a_kubernetes_cluster(tmp_path: Path) -> None:
-    with pytest.raises(CommandError, match="requires a simulated cluster"):
+def test_recording_a_live_cluster_requires_a_presenter_or_auto(tmp_path: Path) -> None:
+    with pytest.raises(CommandError, match="requires --auto"):
         demo.main(["--record", str(tmp_path / "demo.cast"), "--kube", "lab"], standalone_mode=False)
 
 

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,7 +19,7 @@ from console.extras.watch.alerts.alert import Alert, IncidentAlerts
 from console.model.fault import InjectionRequest
 from console.model.incidents.ticket import Ticket
 from console.model.observation import Observation
-from console.model.sql.app_traffic import AppCounts, AppRound
+from console.model.sql.app_traffic import AppCounts
 from console.model.sql.sql_evidence import (
     INSPECTION_KIND,
     SQL_MONITOR,
@@ -33,49 +32,19 @@ from console.model.view import View
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.impact.cluster_status import Impact, build_cluster_status
 from console.monitor.observe.record import read_record
-from console.monitor.observe.supervised_source import run_concurrently
-from console.session.factory import open_session
 from console.session.live import Session
-from console.session.options import SIMULATED_SQL_SERVERS, Options
 from console.session.replay.json_report import build_report
 from console.session.sql_monitor import SqlMonitor
-from console.sim.evaluate.sql_outages import OutsideClient
-from console.sim.physics.sql import summary
 from console.storage import tickets
-from console.tidb.app_counter import AppCounter
 from console.ui.closing_card import ClosingCard
 from console.ui.panes.timer import DetectionTimer
 from console.util.structs import replace
 from console.util.virtual_time import run_in_virtual_time
+from tests.support.sql_apps import DENIED, SERVED, open_with_apps
 from tests.ui.driving import open_app
 
-SERVED = AppCounts(successes=2, latency_s=0.002)
-DENIED = AppCounts(errors={"1142": 2})
 WAITING = AppCounts(waiting=1, waited_s=1.0)
 SIZES = [(80, 24), (160, 48)]
-
-
-@contextlib.asynccontextmanager
-async def open_with_apps(home: Path, apps: dict[str, AppCounts], problem: str = "") -> AsyncIterator[Session]:
-    """Add `apps` to every measured round. A test changes that dictionary to cause an outage."""
-    count = AppCounter.count
-
-    def count_with_apps(*args: Any) -> AppRound:
-        latest = count(*args)
-        if problem:
-            return AppRound(problem=problem)
-        return replace(latest, apps=latest.apps | apps) if latest.seconds else latest
-
-    # One round is unknown when TiDB starts a new summary window, which would depend on the time of day.
-    with mock.patch.object(AppCounter, "count", count_with_apps), mock.patch.object(summary, "WINDOW_S", 10**9):
-        session = await open_session(Options(sim=True, tidb=SIMULATED_SQL_SERVERS, seed=1, home=home))
-        try:
-            await session.start()
-            client = OutsideClient(session.actor.lab.world, session.actor.lab.run_in_world, invalid_share=0.0)
-            async with run_concurrently("client", client.run()):
-                yield session
-        finally:
-            await session.close("test finished")
 
 
 @dataclass

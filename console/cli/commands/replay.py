@@ -77,7 +77,7 @@ def replay(
     size: str,
     version: str,
 ) -> int:
-    """Replay a recording. With --record, that of a cluster test or app test shows its scenarios and its verdict.
+    """Replay a recording. With --record, that of a demo or a test shows its captions and its verdict.
 
     \b
     Examples:
@@ -110,11 +110,12 @@ def replay(
 
 
 def _read_record(file: Path) -> FlightRecord:
-    from console.monitor.observe.record import RecordError, read_record
+    from console.monitor.observe.record import RecordError
+    from console.session.replay.recorded_demo import read_whole_demo
 
     try:
         with show_progress("reading the recording"):
-            return read_record(file)
+            return read_whole_demo(file)
     except RecordError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
 

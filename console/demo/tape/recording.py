@@ -19,6 +19,7 @@ from . import output_file
 from .camera import END_SEQUENCE, TimedView, draw_frames
 from .output_file import TapeEvent, format_tape
 from .scenario_clips import iterate_clips
+from .screencast import Clip, iterate_demo
 from .virtual_session import FRAME_PERIOD_S, FinishedDemo
 
 MIN_SIZE = (40, 10)
@@ -89,28 +90,41 @@ def record_replay(
 
     Args:
         result: The result of the test that was recorded. The asciicast then shows its scenarios and its verdict.
+            The recording of a demo shows its chapters.
     """
 
     async def write() -> None:
         session = ReplaySession(record, blind=blind, reveal=reveal)
         session.set_speed(speed)
+        demo = session.recorded_demo
+        span = None if demo is None else demo.find_span(record.duration)
+        end = record.duration if span is None else span[1]
         with pause_garbage_collection():  # The collector would repeatedly traverse the frames.
-            await session.evaluate(lambda t: progress(EVALUATION_SHARE * t / max(0.001, record.duration)))
-        if result is None:
+            await session.evaluate(lambda t: progress(EVALUATION_SHARE * t / max(0.001, end)), until=end)
+        title = record.path.name
+        if demo is not None and span is not None:
+            frames = _join_clips(iterate_demo(session, demo, span, speed))
+            marks = _mark_chapters(frames)
+            title = demo.start.title
+        elif result is None:
             frames = list(_iterate_frames(session, record.duration, speed))
             playback = frames[-1][1].playback
             marks = [TapeEvent(t / speed, "m", label) for t, label in (playback.marks if playback else ())]
         else:
-            views, durations = zip(*iterate_clips(session, result, speed), strict=True)
-            frames = list(zip(accumulate(durations, initial=0.0), (*views, views[-1]), strict=True))
+            frames = _join_clips(iterate_clips(session, result, speed))
             marks = _mark_chapters(frames)
-        title = f"Chaos Console: {record.path.name if result is None else result.heading}"
-        await _write_frames(path, frames, form, title=title, marks=marks, progress=report_drawing)
+            title = result.heading
+        await _write_frames(path, frames, form, title=f"Chaos Console: {title}", marks=marks, progress=report_drawing)
 
     def report_drawing(share: float) -> None:
         progress(EVALUATION_SHARE + (1 - EVALUATION_SHARE) * share)
 
     asyncio.run(write())
+
+
+def _join_clips(clips: Iterable[Clip]) -> list[TimedView]:
+    views, durations = zip(*clips, strict=True)
+    return list(zip(accumulate(durations, initial=0.0), (*views, views[-1]), strict=True))
 
 
 def _iterate_frames(session: ReplaySession, duration_s: float, speed: float) -> Iterator[TimedView]:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
-from typing import IO, Any, overload
+from typing import IO, Any, cast, overload
 
 import msgspec
 
@@ -61,6 +61,11 @@ class PackedObservations(Sequence[Observation]):
         self._times.append(t)
         self._lines.append(line)
         return True
+
+    def extend(self, other: PackedObservations) -> None:
+        self._sources |= other._sources
+        self._times += other._times
+        self._lines += other._lines
 
     def sort(self) -> None:
         """Sort the observations by time. The sort is stable."""
@@ -109,6 +114,7 @@ PACKED_SUFFIX = ".gz"
 TIME_DIGITS = 3  # decimal places
 MAX_TIME_S = 1e8  # three years, longer than any session
 UNPACKED_PIECE_BYTES = 8192
+MAX_JOINED_PARTS = 8
 MAX_SKIPPED = 20  # messages kept about skipped lines
 MAX_UNREADABLE_LINES = 1000  # give up if this many leading lines are all invalid
 
@@ -244,6 +250,16 @@ def read_lines(path: Path) -> Iterator[bytes]:
         raise RecordError(f"{path}: compressed data is truncated or corrupt ({error})") from error
     except OSError as error:
         raise RecordError(f"{path}: {error.strerror or error}") from error
+
+
+def add_later_parts(record: FlightRecord) -> None:
+    """Append the parts that follow a recording's first part, up to `MAX_JOINED_PARTS`. Raises RecordError."""
+    observations = record.observations
+    if record.header.get("part") == 0 and isinstance(observations, PackedObservations):
+        for part in list_parts(record.path)[1:MAX_JOINED_PARTS]:
+            if (later := read_record(part)).header.get("started_at") == record.header.get("started_at"):
+                observations.extend(cast("PackedObservations", later.observations))
+        observations.sort()
 
 
 def read_record(path: Path) -> FlightRecord:

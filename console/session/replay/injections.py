@@ -32,6 +32,7 @@ class InjectionHistory(Struct, frozen=True):
     removed: float  # when a revert removed it
     ended: float  # when it ended, with or without a revert
     is_secret: bool  # hidden until it ends
+    recorded_id: str = ""  # its ID in the recorded session
 
     @property
     def times(self) -> tuple[float, ...]:
@@ -96,6 +97,7 @@ def read_histories(observations: Iterable[Observation], started_wall: float, *, 
                 removed=removed_at,
                 ended=ended_at,
                 is_secret=bool(recorded.details.get("secret")) and not reveal,
+                recorded_id=_read_name(recorded.details.get("id")),
             )
         )
     return histories

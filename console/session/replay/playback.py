@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import bisect
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
+from itertools import takewhile
 from typing import cast
 
+import msgspec
 from msgspec import Struct
 
 from console.extras import load_extra
@@ -23,18 +26,22 @@ from console.model.injections.fault_record import FaultRecord
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session.session_api import AdvisorApi
 from console.model.session.session_events import FaultRemoved, RevertBegun
-from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, View
+from console.model.view import Chapter, ComponentDetails, Mode, Playback, TimelineEvent, View
 from console.monitor.detect.detection import MAX_DETECTOR_WAIT_S
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.monitor.observe.record import FlightRecord
 from console.session.fault_records.rendering import apply_records, list_marks
 from console.session.fault_records.tracker import FaultTracker
+from console.session.game_master import remove_opinion
+from console.session.sql_aliases import SqlAliases
 from console.session.timeline import Timeline
 from console.util.input.shapes import read_mapping
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from ..history.lookups import Lookups
 from .injections import read_histories
+from .recorded_demo import RecordedDemo, read_demo
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # maximum time that frame building holds the event loop
@@ -125,6 +132,11 @@ class ReplaySession(ShownSession):
         change_times = set[float]()
         for history in self._histories:
             change_times.update(history.times)
+        self.recorded_demo = read_demo(lab_observations)
+        self._aliases = None
+        if self.recorded_demo is not None:
+            self._aliases = SqlAliases(self.recorded_demo.start.apps)
+            self._timeline.present()
         self._change_times = deque(sorted(change_times))  # injection state changes that have no frame yet
         self._injections: tuple[Injection, ...] = ()
 
@@ -161,9 +173,9 @@ class ReplaySession(ShownSession):
             self._timeline.add_event(at, "console", clean_line(reason, 300), "bad")
             self._add_frame(at)
 
-    async def evaluate(self, on_progress: Callable[[float], None] = lambda _: None) -> None:
+    async def evaluate(self, on_progress: Callable[[float], None] = lambda _: None, until: float = math.inf) -> None:
         """Build all frames without playing them, for `read_view`. `on_progress` receives the recording's time."""
-        await self._build_frames(on_progress)
+        await self._build_frames(on_progress, until)
         self._playing = True
 
     def read_view(self, t: float) -> View:
@@ -173,9 +185,12 @@ class ReplaySession(ShownSession):
 
     # -- frames -----------------------------------------------------------------------------------------------------
 
-    async def _build_frames(self, on_progress: Callable[[float], None] = lambda _: None) -> None:
-        """Evaluate the whole recording, yielding to the event loop regularly."""
-        for obs in self._record.observations:
+    async def _build_frames(
+        self, on_progress: Callable[[float], None] = lambda _: None, until: float = math.inf
+    ) -> None:
+        """Evaluate the recording up to time `until`, yielding to the event loop regularly."""
+        until = min(until, self._record.duration)
+        for obs in takewhile(lambda each: each.t <= until, self._record.observations):
             if obs.src != LAB:
                 self._follow_injections(obs.t)
                 has_changed = False
@@ -184,8 +199,8 @@ class ReplaySession(ShownSession):
                 self._add_observation(obs, has_changed)
             on_progress(obs.t)
             await self._yield_to_loop()
-        self._follow_injections(self._record.duration)
-        self._add_frame(self._record.duration)
+        self._follow_injections(until)
+        self._add_frame(until)
 
     def _follow_injections(self, until: float) -> None:
         """Add a frame for each injection state change up to time `until`."""
@@ -217,6 +232,11 @@ class ReplaySession(ShownSession):
             self._slice_end = time.monotonic() + SLICE_S
 
     def _add_observation(self, obs: Observation, changed: bool) -> None:
+        if self._aliases is not None:
+            try:
+                obs = self._aliases.mask_observation(obs)
+            except msgspec.ValidationError:  # The names in an invalid line cannot be masked.
+                return
         changed |= self._pipeline.feed(obs)
         self._timeline.observe(obs, self._pipeline.cluster, self._pipeline.measure_impact)
         if changed or obs.t - self._times[-1] >= self._frame_period_s:
@@ -230,7 +250,7 @@ class ReplaySession(ShownSession):
             self._frame_period_s *= 2
         cluster = self._pipeline.cluster
         diagnosed_incidents = self._pipeline.diagnosed
-        self._tracker.update(self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster)
+        self._tracker.update(self._injections, diagnosed_incidents, self._find_run(t, diagnosed_incidents), cluster)
         self._timeline.set_records(self._tracker.records)
         self._frames.append(
             _Frame(
@@ -245,6 +265,13 @@ class ReplaySession(ShownSession):
         )
         self._times.append(t)
         self._version += 1
+
+    def _find_run(self, t: float, diagnosed: Sequence[DiagnosedIncident]) -> DiagnosisRun | None:
+        """Return the model's answer that a demo showed at time `t`, or else the rule-based diagnosis."""
+        answer = None if self.recorded_demo is None else self.recorded_demo.find_state(t).answer
+        if answer is not None and any(each.incident.id == answer.incident for each in diagnosed):
+            return answer
+        return _build_diagnosis_run(diagnosed)
 
     @property
     def ready(self) -> float:
@@ -323,7 +350,7 @@ class ReplaySession(ShownSession):
             limit=sum(injection.state.live for injection in frame.injections),
             incidents=incidents,
             verdicts={each.incident.id: each.diagnosis for each in frame.diagnosed},
-            diagnosis=_build_diagnosis_run(frame.diagnosed),
+            diagnosis=self._find_run(self._position, frame.diagnosed),
             timeline=frame.events,
             playback=Playback(
                 position=self._position,
@@ -339,7 +366,27 @@ class ReplaySession(ShownSession):
             record_path=str(self._record.path),
             was_simulated=read_mapping(self._record.header.get("cluster")).get("mode") == Mode.SIMULATED,
         )
-        return apply_records(view, frame.fault_records)
+        view = apply_records(view, frame.fault_records)
+        return view if self.recorded_demo is None else self._add_demo(view, self.recorded_demo)
+
+    def _add_demo(self, view: View, demo: RecordedDemo) -> View:
+        ids = {history.recorded_id: history.injection.id for history in self._histories}
+
+        def match_labels(chapter: Chapter | None) -> Chapter | None:
+            if chapter is None:
+                return None
+            return replace(chapter, fault_labels=tuple((ids.get(key, key), text) for key, text in chapter.fault_labels))
+
+        state = demo.find_state(view.now)
+        project = read_mapping(self._record.header.get("cluster")).get("project", "")
+        view = replace(
+            view,
+            project=clean_line(project, 100),
+            is_presented=True,
+            chapter=match_labels(state.chapter),
+            result_chapter=match_labels(demo.find_result(view.now)),
+        )
+        return remove_opinion(view) if state.is_guessing else view
 
     # -- Transport --------------------------------------------------------------------------------------------------
 

@@ -49,7 +49,7 @@ class PlayableScreen(ConsoleScreen):
     def list_playing_places(self) -> tuple[Where, ...]:
         """Return the demo and replay key scopes that are currently active."""
         places = []
-        if self.view.chapter is not None:
+        if self.view.chapter is not None and self.view.playback is None:
             places.append(Where.DEMO)
         if self.view.playback is not None:
             places.append(Where.REPLAY)
@@ -78,7 +78,7 @@ class PlayableScreen(ConsoleScreen):
         arrow keys are needed for navigation.
         """
         chapter = self.view.chapter
-        return chapter is not None and not chapter.passes and self.view.drill is None
+        return chapter is not None and not chapter.passes and self.view.drill is None and self.view.playback is None
 
     def action_advance(self) -> None:
         self.action_next()

@@ -38,6 +38,7 @@ HINT_PADDING = 4  # Space reserved around each key hint.
 MIN_WIDE_COLUMNS = 100  # A narrower check bar uses shorter labels.
 MIN_TRACK_WIDTH = 10
 PLAYBACK_STATUS_WIDTH = 11
+SPEED_HINT_WIDTH = 8
 
 
 def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
@@ -188,7 +189,8 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
     tail = _build_chapter_hint(chapter, columns)
     chip_style = "chip-bad" if chapter.has_failed else "chip-act"
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", chip_style), " ")
-    beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
+    tail_width = max(measure_width(tail), SPEED_HINT_WIDTH)  # A screencast's caption must not reflow.
+    beside = wrap(chapter.caption, columns - measure_width(head) - tail_width - 4)
     if len(beside) <= 2:
         first_line = join_ends(line(*head, (beside[0], "strong")), tail, columns)
         return [first_line, *(line(" " * measure_width(head), (row, "strong")) for row in beside[1:])]
@@ -202,6 +204,8 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
 
 def _build_chapter_hint(chapter: Chapter, columns: int) -> Line:
     """Return a hint for the Space key, such as `Space: next`, or an empty line if Space does nothing."""
+    if chapter.speed > 1:
+        return line((f"▸▸ ×{chapter.speed:g} ", "accent"))
     if not chapter.waiting:
         if chapter.until is None:  # Set while the demo waits for the cluster rather than for the user.
             return EMPTY_LINE

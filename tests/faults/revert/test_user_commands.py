@@ -18,6 +18,7 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.injections.refusal_code import RefusalCode
 from console.model.injections.user_command import COMMAND, UserCommand
 from console.monitor.observe.instance_facts import ALLOW_LABEL
+from console.storage.backup import export_table
 from console.util.host_identity import is_process_running
 from console.util.structs import replace
 from tests.faults.environment import DEADLINE_S
@@ -82,6 +83,9 @@ async def test_finished_command_stays_active_until_it_expires(injector: Injector
 async def test_failed_command_is_undone_and_leaks_nothing(injector: Injector, tmp_path: Path) -> None:
     noise = "yes | head -c 3000000; sleep 1.5"
     await run_command(injector, f"{noise}; printf '\\033[31mdenied for %s\\n' $DB_PASSWORD; exit 3")
+    exported = [page async for page in export_table(injector.actor.db, "injections")]
+    assert "Round 3" in repr(exported)
+    assert "denied for" not in repr([row["undo"] for page in exported for row in page])
     await poll_until(injector, lambda: not injector.actor.live)
     assert "the command exited with code 3: denied for [redacted]" in injector.actor.injections[-1].note
     assert count_undos(tmp_path) == 1
