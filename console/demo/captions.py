@@ -104,7 +104,9 @@ def summarize_rounds(records: Sequence[FaultRecord], check: CheckState | None) -
 
 
 def _describe_data(check: CheckState | None) -> str:
-    if check is None or (not check.analysis.checked and check.analysis.verdict is not Verdict.VIOLATED):
+    if check is None or (
+        not check.analysis.checked and check.analysis.verdict not in (Verdict.VALID, Verdict.VIOLATED)
+    ):
         return "consistency not checked"
     if check.analysis.verdict is Verdict.VALID:
         return "no data lost or corrupted"

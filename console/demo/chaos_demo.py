@@ -12,7 +12,9 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.view import Chapter
 from console.monitor.observe.supervised_source import run_concurrently
+from console.reports.result_page import build_event_page
 from console.session.factory import open_session
+from console.session.history.event_report import load_session_report
 from console.session.live import Session
 from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES, Options
 from console.settings import get_state_dir, load_settings
@@ -195,6 +197,15 @@ async def store_simulated_demo(finished_demo: FinishedDemo, script: Script, home
         return await store_demo_run(
             db, finished_demo.session, home, demo_run, finished_demo.demo.summarize_end(finished_demo.code)
         )
+
+
+async def write_simulated_page(finished_demo: FinishedDemo, run: Run, home: Path) -> Path:
+    """Write the session report of a stored virtual-time demo beside its run. Raises StorageError or OSError."""
+    async with open_database(home, repair=True) as db:
+        report = await load_session_report(db, finished_demo.session.log.build_log())
+    page = home / "experiments" / run.id / "session.html"
+    await asyncio.to_thread(page.write_text, build_event_page(report), encoding="utf-8")
+    return page
 
 
 def _begin_run(script: Script, target: str) -> DemoRun:

@@ -366,7 +366,7 @@ def _play_simulated(
     script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> int:
     """Run the demo on a simulated cluster in virtual time. The same seed always prints the same lines."""
-    from console.demo.chaos_demo import store_simulated_demo
+    from console.demo.chaos_demo import store_simulated_demo, write_simulated_page
     from console.storage import StorageError
 
     finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
@@ -378,7 +378,8 @@ def _play_simulated(
         printer.print_line(chapter, line)
     _print_card(finished_demo.session.view())
     try:
-        run_async(store_simulated_demo(finished_demo, script, get_state_dir()))
+        run = run_async(store_simulated_demo(finished_demo, script, get_state_dir()))
+        _offer_page(run_async(write_simulated_page(finished_demo, run, get_state_dir())))
     except (StorageError, OSError) as error:
         _report_unsaved(error)
     return finished_demo.code
@@ -393,7 +394,27 @@ async def _play_in_lines(options: Options, script: Script, build_play_options: P
         play_options = build_play_options(session, _LinePrinter().print_line)
         code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
         _print_card(session.view())
+        _offer_page(await _write_page(session))
         return code
+
+
+async def _write_page(session: Session) -> Path | None:
+    """Write the session's report, if anything has happened. A failure is reported, and does not affect the demo."""
+    from console.session.history.event_report import write_session_page
+    from console.storage import StorageError
+
+    if session.db is None or not session.list_records():
+        return None
+    try:
+        return await write_session_page(session)
+    except (StorageError, OSError) as error:
+        _report_unsaved(error)
+        return None
+
+
+def _offer_page(page: Path | None) -> None:
+    if page is not None:
+        click.echo(f"Report: {page}", err=True)
 
 
 def _print_card(view: View) -> None:
@@ -420,6 +441,7 @@ def _play_on_screen(
     theme: str | None,
 ) -> int:
     demo_code = 0
+    page: Path | None = None
 
     async def connect() -> SessionApi:
         from console.demo.chaos_demo import play_and_store
@@ -430,9 +452,12 @@ def _play_on_screen(
         install_launcher(session, options.home, cluster_args)
 
         async def play_demo() -> None:
-            nonlocal demo_code
+            nonlocal demo_code, page
             play_options = build_play_options(session, lambda _chapter, _line: None)
-            demo_code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
+            try:
+                demo_code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
+            finally:  # Quitting on the result screen cancels this task.
+                page = await _write_page(session)
             session.report_action("demo ended; S saves the summary, q quits and prints it")
 
         session.start_task("demo", play_demo())
@@ -440,6 +465,7 @@ def _play_on_screen(
         return session
 
     exit_code = show_console(connect, options.settings, theme=theme, no_mouse=False, read_only=False)
+    _offer_page(page)
     return exit_code or demo_code
 
 

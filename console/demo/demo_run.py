@@ -23,7 +23,7 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert.revert_procedure import find_worst_outcome
-from console.model.advice import Advice, merge_advice
+from console.model.advice import Advice
 from console.model.checks import CheckStatus
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
@@ -46,6 +46,7 @@ from console.util.structs import replace
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."
 APP_HYPOTHESIS = "The fault is detected, and both the cluster and the app recover."
 RECOVERY_CRITERION = "recovery < 90s"
+REPORT_STEP = "One-page report: `chaos-console report --session last --html report.html`"
 
 
 class DemoEnd(Struct, frozen=True):
@@ -240,13 +241,14 @@ def _measure_fault(
         diagnosis_marks = diagnosis.score.format_marks()
 
     verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s)
+    unmet = tuple(
+        f"{compact_units(verdict.criterion)} {'was not measured' if verdict.passed is None else 'failed'}"
+        for verdict in verdicts
+        if not verdict.passed
+    )
     return _FaultResult(
         count=1,
-        unmet=tuple(
-            f"{compact_units(verdict.criterion)} {'was not measured' if verdict.passed is None else 'failed'}"
-            for verdict in verdicts
-            if not verdict.passed
-        ),
+        unmet=("the fault was not detected",) if detection_s is None else unmet,
         title=record.title,
         detection_times=detection_times,
         detection_s=detection_s,
@@ -289,13 +291,19 @@ def judge_demo(session: Session, demo_end: DemoEnd) -> ResultSummary:
         advice: tuple[Advice, ...] = (build_advice(demo_end.app_trial),)
         next_step = "To test your own app, see `chaos-console app test --help`"
     else:
-        causes = ((_name_round(record), _describe_cause(record)) for record in records)
-        advice = merge_advice((name, Advice(why=cause)) for name, cause in causes if cause)
+        advice = tuple(
+            Advice(why=cause, scenarios=(_name_round(record),) if len(records) > 1 else ())
+            for record in records
+            if (cause := _describe_cause(record))
+        )
         options = "--sim --tidb 2" if session.mode is Mode.SIMULATED else "--help"
         next_step = f"Test a whole cluster: `chaos-console cluster test {options}`"
+    next_steps: tuple[str, ...] = (next_step,)
+    if session.db is not None:
+        next_steps = (REPORT_STEP,) if len(records) > 1 else (REPORT_STEP, next_step)
     if find_worst_outcome(demo_end.reverts) is not Outcome.COMPLETE:
-        status, next_step = CheckStatus.FAIL, REVERT_STEP
-    return ResultSummary(status=status, reason=reason, advice=advice, next_steps=(next_step,))
+        status, next_steps = CheckStatus.FAIL, (REVERT_STEP,)
+    return ResultSummary(status=status, reason=reason, advice=advice, next_steps=next_steps)
 
 
 def _describe_cause(record: FaultRecord) -> str:

@@ -51,7 +51,7 @@ from .detection_chapters import DetectionChapters
 from .election_chapter import show_elections
 from .outage_chapter import show_outage
 from .rounds import Rounds
-from .script import FAULT_ACTS, ChapterAct, Script, ScriptChapter
+from .script import DEFAULTS_BY_ACT, FAULT_ACTS, ChapterAct, Script, ScriptChapter
 from .script_commands import build_command
 from .stage import MAX_DEMO_S, DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
@@ -573,6 +573,7 @@ class GuidedDemo:
         if self._rounds.active_indexes and not any(
             each.does in FAULT_ACTS for each in self._chapters[self._stage.index :]
         ):
+            self._stage.show_caption(DEFAULTS_BY_ACT[ChapterAct.REVERT].caption)
             await self._end_round()  # The script has no revert chapter for it, and the verdict needs the recovery.
         if not self._rounds.active_indexes:
             await self._check.end_check()

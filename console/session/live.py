@@ -135,7 +135,7 @@ class Session(SessionParts):
             return Activity(Origin.DEMO, is_presented=True)
         if self.resources.is_inject_command:
             return Activity(Origin.INJECT)
-        return Activity(Origin.RUN if self.has_run_in_progress else Origin.CONSOLE, self._is_presentation_mode)
+        return Activity(Origin.RUN if self.has_run_in_progress else Origin.CONSOLE, self._aliases is not None)
 
     @property
     def is_closing(self) -> bool:

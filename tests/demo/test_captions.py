@@ -35,7 +35,7 @@ def test_detection_caption_says_when_fault_is_invisible_to_pd() -> None:
     ("check", "words"),
     [
         (None, "consistency not checked"),
-        (CheckState("c"), "consistency check inconclusive"),  # no verdict yet
+        (CheckState("c"), "consistency not checked"),  # no verdict yet
         (CheckState("c", analysis=Analysis(Verdict.VALID)), "no data lost or corrupted"),
         (CheckState("c", analysis=Analysis(Verdict.VIOLATED)), "consistency violation found"),
         (

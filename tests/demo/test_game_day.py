@@ -112,14 +112,16 @@ def test_simulator_runs_no_command(tmp_path: Path) -> None:
 async def test_watchdog_runs_the_undo_after_the_console_is_killed(tmp_path: Path) -> None:
     run = f"true -p{PASSWORD}; sleep 300 & echo $! > pid.new; mv pid.new pid; wait"
     path = write_script(tmp_path, f'does = "command"\nread_s = 0\nrun = "{run}"\nundo = "echo x >> undone"', "outage")
-    lab_env = SimEnv()
+    lab_env = SimEnv(speed=1.0)
     try:
         async with open_shell(lab_env, tmp_path / "state") as shell, asyncio.timeout(3 * DEADLINE_S):
             console = await shell.start("-m", "console", "demo", str(path), "--auto", "--yes", *shell.cluster_options)
-            while b"command on cluster" not in (line := await console.stdout.readline()):
-                assert line, await console.stderr.read()
-            console.send_signal(signal.SIGKILL)
-            await console.wait()
+            try:
+                while b"command on cluster for" not in (line := await console.stdout.readline()):
+                    assert line, await console.stderr.read()
+            finally:
+                console.send_signal(signal.SIGKILL)
+                await console.wait()
             while set(map_states(shell.database).values()) != {"reverted"}:  # noqa: ASYNC110 - another process
                 await asyncio.sleep(0.2)
     finally:

@@ -21,6 +21,7 @@ EVENT_S = 2.0  # of real time after the cluster, a fault or the model's answer h
 MIN_CAPTION_S = 3.0
 MAX_CAPTION_S = 10.0
 WORDS_PER_S = 3.0
+CHARACTERS_PER_EVENT = 120  # of a model's answer, so that a slow model plays faster
 MIN_SPEED = 4
 MAX_WAIT_S = 3.0  # A longer wait plays even faster.
 RESULT_S = 10.0
@@ -52,26 +53,35 @@ def iterate_demo(session: ReplaySession, demo: RecordedDemo, span: tuple[float, 
 
 
 def _list_holds(session: ReplaySession, demo: RecordedDemo, began: float, ended: float) -> list[tuple[float, float]]:
-    """Return the moments that the viewer must see, each with the seconds of real time that follow it."""
+    """Return the moments that the viewer must see, each with the seconds of real time that follow it.
+
+    A state that recurs within a chapter gets no more time, so that a flapping cluster does not lengthen the screencast.
+    """
     changes = (t for t, _ in demo.states if began <= t <= ended)
     holds = []
-    caption = events = None
+    number = 0
+    seen = set[object]()
     for t in sorted({*changes, *(moment for moment, _ in _divide(began, ended, QUIET_FRAME_PERIOD_S))}):
         view = session.read_view(t)
-        chapter = view.chapter
-        words = "" if chapter is None else _NUMBER.sub("0", f"{chapter.title} {chapter.caption}")
-        new_caption = (chapter and chapter.number, words)
-        new_events = (
+        if (chapter := view.chapter) is None:
+            continue
+        if chapter.number != number:
+            number = chapter.number
+            seen.clear()
+        words = _NUMBER.sub("0", f"{chapter.title} {chapter.caption}")
+        answer = demo.find_state(t).answer
+        events = {
             view.level,
-            [each.state for each in view.injections],
-            [(each.detected is None, each.impact.is_ongoing, each.running) for each in view.fault_records],
-            demo.find_state(t).answer,
-        )
-        if new_caption != caption:
+            *((each.id, each.state) for each in view.injections),
+            *((each.key, each.detected is None, each.impact.is_ongoing, each.running) for each in view.fault_records),
+            answer
+            and (answer.started, answer.status, answer.steps, math.ceil(len(answer.text) / CHARACTERS_PER_EVENT)),
+        }
+        if words not in seen:
             holds.append((t, min(MAX_CAPTION_S, max(MIN_CAPTION_S, len(words.split()) / WORDS_PER_S))))
-        elif new_events != events:
+        elif not events <= seen:
             holds.append((t, EVENT_S))
-        caption, events = new_caption, new_events
+        seen |= {words, *events}
     return holds
 
 
