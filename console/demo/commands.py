@@ -231,7 +231,7 @@ def demo(
 
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
-        raise CommandError("without a terminal, the demo requires --auto, or --sim --record FILE.cast", ExitCode.USAGE)
+        raise CommandError("without a terminal, the demo requires --auto", ExitCode.USAGE)
     if not on_screen and is_virtual:
         return _play_simulated(script, options, application, target=target, timeout=timeout)
 

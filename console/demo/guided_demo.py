@@ -26,6 +26,7 @@ from console.model.injections.user_command import COMMAND
 from console.model.platform import PlatformError
 from console.model.session.session_events import Noted
 from console.model.view import Mode
+from console.monitor.impact.apps.app_outcome import summarize_clients
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import build_outcome
 from console.monitor.impact.lag import (
@@ -38,7 +39,6 @@ from console.monitor.observe.supervised_source import run_concurrently
 from console.monitor.state.client_metrics.builtin_load import has_client, is_serving_load
 from console.session.clients.application_controller import NotReadyError
 from console.session.clients.load_tool_controller import LoadToolError
-from console.session.fault_records.app_outcome import summarize_clients
 from console.suites.app.result import FaultTrial
 from console.util.structs import replace
 

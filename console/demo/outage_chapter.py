@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from console.model.injections.fault_record import FaultRecord
-from console.session.fault_records.app_outcome import summarize_clients
+from console.monitor.impact.apps.app_outcome import summarize_clients
 
 if TYPE_CHECKING:
     from console.session.live import Session

@@ -1,4 +1,4 @@
-"""Hides SQL user and database names from a demo's audience."""
+"""Hides SQL user names, database names and the endpoint's address from a demo's audience."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ import msgspec
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.sql.app_traffic import APPS_KIND, OTHER_APPS, AppRound
-from console.model.sql.sql_evidence import INSPECTION_KIND, LOGIN_KIND, SQL_MONITOR, SqlInspection
+from console.model.sql.sql_evidence import INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR, SqlInspection
 from console.util.private_text import hide_private
 from console.util.structs import replace
 
 HIDDEN_NAME = "hidden"
+HIDDEN_ADDRESS = "(address hidden)"
 MAX_TEXT_LENGTH = 400  # the limit of `sql_evidence.Text`, which longer aliases could exceed
 _IDENTIFIER = re.compile(r"`([^`]*)`( \.)?")  # in a normalized statement, with the dot that follows a database
 _ACCOUNT = re.compile(r"'[^']*'@'[^']*'")  # in a GRANT statement
@@ -54,6 +55,8 @@ class SqlAliases:
             masked = self._mask_round(msgspec.convert(obs.data, AppRound))
         elif obs.kind == INSPECTION_KIND:
             masked = self._mask_inspection(msgspec.convert(obs.data, SqlInspection))
+        elif obs.kind == PROBE_KIND and isinstance(obs.data, dict):
+            masked = {**obs.data, "endpoint": HIDDEN_ADDRESS}
         elif obs.kind == LOGIN_KIND:
             masked = hide_private(str(obs.data))
         else:
@@ -66,7 +69,9 @@ class SqlAliases:
             cluster.apps, loads=self._rename(cluster.apps.loads), latest=self._mask_round(cluster.apps.latest)
         )
         inspection = cluster.sql.inspection and self._mask_inspection(cluster.sql.inspection)
-        sql = replace(cluster.sql, inspection=inspection, login_problem=hide_private(cluster.sql.login_problem))
+        rounds = tuple(replace(each, endpoint=HIDDEN_ADDRESS) for each in cluster.sql.rounds)
+        login_problem = hide_private(cluster.sql.login_problem)
+        sql = replace(cluster.sql, inspection=inspection, rounds=rounds, login_problem=login_problem)
         return replace(cluster, apps=apps, sql=sql)
 
     def _assign_alias(self, app: str) -> str:

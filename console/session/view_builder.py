@@ -8,6 +8,7 @@ from console.model.cluster import Cluster
 from console.model.fault import Injection
 from console.model.health.cluster_level import evaluate_level
 from console.model.health.component_health import is_load_running
+from console.model.incidents.diagnosis import RULES_AUTHOR, DiagnosisRun
 from console.model.injections.user_command import COMMAND
 from console.model.labs.lab_check import ForeignFault
 from console.model.view import Chapter, RevertProgress, View
@@ -60,7 +61,7 @@ def build_view(
         incidents=incidents,
         verdicts={each.incident.id: each.diagnosis for each in parts.diagnosed},
         looks=parts.deciding_tests.results,
-        diagnosis=parts.diagnoser.run,
+        diagnosis=_mask_answer(parts.diagnoser.run, mask_output),
         earlier=parts.diagnoser.earlier,
         has_model=parts.policy.has_model,
         impact=resources.pipeline.measure_impact(),
@@ -73,6 +74,19 @@ def build_view(
         experiment=experiment,
     )
     return apply_records(parts.operations.launcher.add_to_view(view), parts.tracker.records)
+
+
+def _mask_answer(run: DiagnosisRun | None, mask: Callable[[str], str] | None) -> DiagnosisRun | None:
+    """A model can quote the addresses and paths in its evidence."""
+    if run is None or mask is None or run.author == RULES_AUTHOR:
+        return run
+    if (found := run.diagnosis) is not None:
+        hypotheses = tuple(
+            replace(each, supporting=tuple(map(mask, each.supporting)), against=tuple(map(mask, each.against)))
+            for each in found.hypotheses
+        )
+        found = replace(found, narrative=mask(found.narrative), action=mask(found.action), hypotheses=hypotheses)
+    return replace(run, text=mask(run.text), steps=tuple(map(mask, run.steps)), error=mask(run.error), diagnosis=found)
 
 
 def _mask_notes(injections: tuple[Injection, ...], mask: Callable[[str], str]) -> tuple[Injection, ...]:

@@ -21,8 +21,8 @@ from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
 from console.model.session.tasks import Task
 from console.model.view import Mode, View
+from console.monitor.impact.apps.app_outcome import summarize_clients
 from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
-from console.session.fault_records.app_outcome import summarize_clients
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.private_text import hide_private

@@ -58,7 +58,7 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         (("demo",), ExitCode.USAGE, "--auto"),  # required without a terminal
         (("demo", "--auto", "--scenario", "x"), ExitCode.USAGE, "store-kill"),  # It lists the valid names.
         (("demo", "--auto", "--scenario", "./x.toml"), ExitCode.USAGE, "x.toml: No such file"),
-        (("demo", "--record", "x.cast", "--kube"), ExitCode.USAGE, "requires a simulated cluster"),
+        (("demo", "--record", "x.cast", "--kube"), ExitCode.USAGE, "requires --auto"),
         (("demo", "--record", "/proc/x.cast"), ExitCode.USAGE, "/proc/x.cast"),
         (("demo", "--record", "x.cast", "--target", "nobody"), ExitCode.REFUSED, "'nobody' matches no target"),
         (("replay", RECORD_PATH, "--record", RECORD_PATH), ExitCode.USAGE, "refusing to overwrite"),

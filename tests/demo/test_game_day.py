@@ -7,6 +7,7 @@ import json
 import signal
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from click.testing import CliRunner
@@ -20,9 +21,12 @@ from console.demo.script_commands import describe_commands
 from console.demo.sequence import check_sequence
 from console.demo.stage import PlayOptions
 from console.demo.tape.screencast import iterate_demo
+from console.demo.tape.virtual_session import play_demo
 from console.model.exit_codes import ExitCode
 from console.model.observation import LAB, Observation
+from console.model.session.session_api import RefusedError
 from console.model.view import Mode, View
+from console.session.clients.check_controller import CheckController
 from console.session.replay.playback import ReplaySession
 from console.session.replay.recorded_demo import read_demo, read_whole_demo
 from console.session.sql_aliases import SqlAliases
@@ -101,6 +105,14 @@ def test_commands_need_consent(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
+def test_pass_says_that_the_data_was_not_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(CheckController, "start", AsyncMock(side_effect=RefusedError("it has not consented")))
+    finished = play_demo(read_script(write_script(tmp_path, KILL, "report")), seed=1)
+    verdict = ClosingCard(finished.session.view()).build_result().summary.verdict
+    assert verdict == "PASS: the fault was detected, and the cluster recovered; the data was not checked"
+
+
+@pytest.mark.thorough
 def test_simulator_runs_no_command(tmp_path: Path) -> None:
     path = write_script(tmp_path, COMMAND.replace("rm ran", "touch ran"), "detect", "report")
     output = CliRunner().invoke(demo, [str(path), "--sim", "--auto", "--yes"]).output
@@ -149,6 +161,8 @@ def test_only_listed_apps_keep_their_names(tmp_path: Path) -> None:
     assert list(aliases.mask_observation(Observation(0, "sql monitor", "apps", data)).data["apps"]) == [
         *("app2", "orders", "app1")
     ]
+    probe = Observation(0, "sql monitor", "probe", {"endpoint": "db.internal:4000", "result": "refused"})
+    assert "db.internal" not in repr(aliases.mask_observation(probe))
     assert aliases.legend == {"app2": "billing"}
     assert aliases.mask_text("Table 'Billing.x' and orders") == "Table 'app2.x' and orders"
 
@@ -158,7 +172,7 @@ def presented(tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
     """A recorded demo whose command breaks two of three apps, with the clips of its screencast."""
     home = tmp_path_factory.mktemp("day")
     command = f'{COMMAND}\ntitle = "Round 1: no writes"\nsimulate = "read-only"\nnotes = "PRIVATE"'
-    chapters = ('caption = "Welcome."\nread_s = 60', command, "diagnose", "outage", "report")
+    chapters = ('caption = "Welcome."\nread_s = 45', command, "diagnose", "outage", "report")
     script = read_script(write_script(home, *chapters, head='title = "Day"\napps = ["Mailer"]'))
     apps = dict.fromkeys(("mailer", "billing", "payroll"), SERVED)
     found = SimpleNamespace(home=home, script=script)

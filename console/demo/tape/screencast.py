@@ -97,6 +97,7 @@ def _show_as_live(view: View, speed: float) -> View:
     return replace(
         view,
         mode=Mode.SIMULATED if view.was_simulated else Mode.LIVE,
+        was_simulated=False,
         playback=None,
         read_only=False,
         read_only_reason="",

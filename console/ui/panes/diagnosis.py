@@ -29,6 +29,7 @@ from console.ui.widgets.listing import Row, dim_line
 from console.ui.widgets.text_listing import TextListing
 from console.ui.wrapped_table import COMMAND_STYLE, draw_labeled, fold_lines
 from console.util.formatting import format_sentence
+from console.util.private_text import hide_private
 from console.util.safe_output import clean_block
 from console.util.structs import replace
 
@@ -233,7 +234,9 @@ class DiagnosisView(Pane, TextListing):
             rows.append(LabeledRow("Injected", ((outcome, "t"),)))
         head = _wrap_paragraph(headline, columns, "strong")
         lines = [*head, EMPTY_LINE, *fit_rows(rows, columns, height - len(head))]
-        return lines if injection is not None else lines + build_commands(diagnosis, columns)
+        commands = " ".join((*diagnosis.commands, *diagnosis.suggested))
+        is_private = self.view.is_presented and hide_private(commands) != commands
+        return lines if injection is not None or is_private else lines + build_commands(diagnosis, columns)
 
     def _choose_impact_style(self, run: DiagnosisRun) -> str:
         for record in self.view.fault_records:

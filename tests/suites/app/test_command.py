@@ -81,7 +81,7 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
         ("experiment run domain-n-1 --sim --verify true", "no app probe specified"),
         ("app test --url sim:stuck --live", "only on the simulated cluster"),
         ("demo app --project lab", "specify your app with --url"),
-        (f"demo --record a.cast --url {URL}", "does not support a real app"),
+        (f"demo --record a.cast --url {URL}", "requires --auto"),
     ],
 )
 def test_invalid_arguments_give_one_line_error(capsys: pytest.CaptureFixture[str], words: str, message: str) -> None:
