@@ -45,7 +45,7 @@ from console.model.injections.user_command import COMMAND
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.impact.state_value import StateValue
-from console.util.formatting import format_outage, pluralize
+from console.util.formatting import format_outage, format_sentence, pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -56,7 +56,7 @@ from .lag import describe_lag
 # SQL_STUCK is averaged and debounced, so on a real TiDB it stays active for 10 to 12s after a stall has ended.
 STUCK_FINDING_LAG_S = 15.0
 MAX_BRIEF_NAME = 12  # characters of an app's name that fit into a narrow header
-MAX_SUMMARY_NAME = 24  # so that the map has room for what follows the name
+MAX_SUMMARY_NAMES = 28  # characters, so that the map has room for what follows the names
 
 _GRACEFUL_SHUTDOWNS = (FaultType.STOP, FaultType.RESTART)
 _STATUS_BY_DIAGNOSIS = {
@@ -97,6 +97,11 @@ class State(Struct, frozen=True):
     brief: str = ""  # shorter alternative to `summary` for narrow layouts
     effect: str = ""  # the summary without its subject, such as `stalled for 9s`
     details: tuple[str, ...] = ()  # alternative wordings of a reason or qualification, longest first
+    apps: tuple[str, ...] = ()  # the SQL apps that the summary starts with, whose names must keep their case
+
+    @property
+    def sentence(self) -> str:
+        return f"{self.summary}." if self.apps else format_sentence(self.summary)
 
 
 class OpenCause(Struct, frozen=True):
@@ -310,19 +315,27 @@ def _name_apps(cluster: Cluster, impact: ClientImpact, totals: State | None) -> 
         value = StateValue.STALLED.fill_impact(seconds) if totals is None else totals.value
         effect = f"{_format_briefly(down)} down"
         brief = f"{pluralize(len(down), 'app')} down" if len(down) > 1 or len(down[0]) > MAX_BRIEF_NAME else effect
-        return State(Impact.STALLED, value, f"{effect} for {format_outage(seconds)}", brief, effect)
+        return State(Impact.STALLED, value, f"{effect} for {format_outage(seconds)}", brief, effect, apps=tuple(down))
     if (
         totals is not None
         and totals.value == StateValue.FAILING.fill_impact()
         and (failing := list_failing_apps(impact))
     ):
         effect = f"{_format_briefly(failing)} {totals.effect}"
-        return replace(totals, summary=effect, brief=f"{pluralize(len(failing), 'app')} failing", effect=effect)
+        return replace(
+            totals,
+            summary=effect,
+            brief=f"{pluralize(len(failing), 'app')} failing",
+            effect=effect,
+            apps=tuple(failing),
+        )
     return totals
 
 
 def _format_briefly(apps: Sequence[str]) -> str:
-    return format_apps((clean_line(name, MAX_SUMMARY_NAME) for name in apps), limit=1)
+    """Count the apps if a name is too long. A cut name could be that of several apps."""
+    text = format_apps(map(clean_line, apps), limit=1)
+    return text if len(text) <= MAX_SUMMARY_NAMES else pluralize(len(apps), "app")
 
 
 def _evaluate_application(cluster: Cluster, application: ApplicationState, client_impact: ClientImpact) -> State | None:

@@ -279,7 +279,7 @@ class DiagnosisView(Pane, TextListing):
         facts = [format_sentence(reason) for reason in list_reasons(view.cluster, view.incidents)[:MAX_OTHER_INCIDENTS]]
         if status.client_state is not None:
             facts += describe_sql_activity(view.cluster)
-        headline = _wrap_paragraph(format_sentence(status.state.summary), columns, "strong")
+        headline = _wrap_paragraph(status.state.sentence, columns, "strong")
         return headline + _wrap_paragraph("\n".join(facts or ["The cause is not known yet."]), columns, "t")
 
     def _build_first_steps(self) -> list[Line]:

@@ -17,39 +17,47 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
-from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import format_source
-from console.model.impact_periods import ImpactType, Source
+from console.model.impact_periods import Source
 from console.model.incidents.incident import DetectionSource
 from console.model.injections.fault_record import FaultRecord
 from console.model.view import View
 from console.monitor.impact.apps.app_text import (
     MAX_NAMED_APPS,
-    is_outage,
-    list_affected,
-    list_instead_of_totals,
     list_stalled,
-    totals_show_worst_stall,
 )
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
+from console.monitor.impact.headline import find_app_headline, find_headline
 from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT
 from console.ui.formatting import SteadyFigures, format_seconds
 from console.ui.status_labels import choose_impact_tone
-from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, count_cells, cut, join_parts, line, measure_width, pad
-from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
+from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, join_parts, line, measure_width, pad
+from console.ui.widgets.large_digits import DIGIT_ROWS
 from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
 
 from .base import Pane
+from .large_figures import (
+    UNKNOWN_FIGURE,
+    Figure,
+    build_duration_figure,
+    build_headline_figure,
+    draw_short_figures,
+    draw_tall_figure,
+    fits_below,
+)
 from .server_usage import Servers, draw_usage, measure_servers, summarize_usage
 from .shown_diagnosis import find_shown_run, has_later_impact
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
-APP_NAME_WIDTH = 11  # With ` stalled`, it fits below a figure.
+MAX_PRECISE_S = 1000  # A longer time is shown in minutes or hours.
 MIN_TIMINGS_WIDTH = 28
+DETECTION_PART = "detected in 12.3s · "
 IDLE_TEXT = "no server metrics"
-TITLE_WIDTH = 29  # Space for the pane title in the border.
+TITLE = "Detection and impact"
+SHORT_TITLE = "Impact"  # Leaves room for a long fault title.
+BORDER_WIDTH = 8  # The space that the top border needs around both titles.
 NAME_WIDTH = 13
 VALUE_WIDTH = 8
 MIN_BAR_WIDTH = 5
@@ -58,16 +66,6 @@ _BAR_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
 DIAGNOSED = "diagnosed"
 PD_NOTICED = "PD noticed"  # PD itself reported a problem.
 PD_METRICS = "via PD API"  # The console found a symptom in PD's metrics before PD reported a problem.
-UNKNOWN_FIGURE = "--"
-_CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown.
-    ImpactType.STALLED: "{subject} stalled",
-    ImpactType.BLOCKED: "txns blocked",
-    ImpactType.DEGRADED: "{subject} slowed",
-    ImpactType.FAILING: "with errors",
-    ImpactType.HIGH_LATENCY: "high latency",
-    ImpactType.NO_TRAFFIC: "no traffic",
-}
-_EFFECT_BY_IMPACT_TYPE = {ImpactType.STALLED: "stalled", ImpactType.FAILING: "failing"}  # of one SQL app
 
 
 class Timing(NamedTuple):
@@ -75,22 +73,6 @@ class Timing(NamedTuple):
 
     name: str
     seconds: float | None  # Time since the fault began, or None if the event has not happened.
-
-
-class Figure(NamedTuple):
-    """A duration to draw in large digits, with its caption."""
-
-    digits: str  # The formatted seconds, or `UNKNOWN_FIGURE`.
-    caption: str
-    style: str
-
-    @property
-    def unit(self) -> Span:
-        return ("" if self.digits == UNKNOWN_FIGURE else " s", self.style)
-
-    @property
-    def caption_style(self) -> str:
-        return "dim" if self.style == "dim" else "t"
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
@@ -129,25 +111,23 @@ def format_detection_time(record: FaultRecord, now: float) -> str:
 def describe_detection(record: FaultRecord, now: float) -> Figure:
     """Return the time to detect. If the true start is unknown, return a duration that the console did measure."""
     if record.injection and not record.before:
-        return Figure(format_detection_time(record, now), "to detect", "dim" if record.detected is None else "strong")
-    if record.diagnosed is not None and not record.before:
-        return Figure(f"{max(0.0, record.diagnosed - record.began):.1f}", "to diagnose", "strong")
-    observed_s = (now if record.ended is None else record.ended) - max(0.0, record.began)
-    return Figure(f"{max(0.0, observed_s):.0f}", "observed", "dim")
+        figure = Figure(format_detection_time(record, now), "to detect", "dim" if record.detected is None else "strong")
+    elif record.diagnosed is not None and not record.before:
+        figure = Figure(f"{max(0.0, record.diagnosed - record.began):.1f}", "to diagnose", "strong")
+    else:
+        observed_s = (now if record.ended is None else record.ended) - max(0.0, record.began)
+        figure = Figure(f"{max(0.0, observed_s):.0f}", "observed", "dim")
+    if figure.digits != UNKNOWN_FIGURE and float(figure.digits) >= MAX_PRECISE_S:
+        return build_duration_figure(float(figure.digits), figure.caption, figure.style)
+    return figure
 
 
 def describe_client_impact(record: FaultRecord) -> Figure:
     """Return the duration of the most severe client impact, which may be that of one SQL app."""
     impact = record.impact
-    if (name := _choose_shown_app(record)) is not None:
-        return _describe_app_impact(name, impact.apps[name])
-    for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
-        period = impact.find_longest(impact_type)
-        if period is not None:
-            if _is_rejection(record) and impact_type in (ImpactType.STALLED, ImpactType.DEGRADED):
-                caption = "{subject} failing" if period.is_ongoing else "{subject} failed"
-            subject = "reads" if period.source is Source.PROBES else period.source.subject
-            return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
+    if (headline := find_headline(record)) is not None:
+        tone = choose_impact_tone(impact.apps[headline.subject] if headline.is_app else impact)
+        return build_headline_figure(headline, tone)
     if impact.is_elsewhere:
         return Figure(UNKNOWN_FIGURE, SEE_OTHER_INCIDENT, "dim")
     if not impact.is_complete:
@@ -155,43 +135,23 @@ def describe_client_impact(record: FaultRecord) -> Figure:
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
 
 
-def _choose_shown_app(record: FaultRecord) -> str | None:
-    """Return the worst affected app, unless the totals show as much."""
-    impact = record.impact
-    stalled_count = len(list_stalled(impact))
-    if impact.periods and (not stalled_count or (stalled_count > 1 and totals_show_worst_stall(impact))):
-        return None
-    return next(iter(list_instead_of_totals(impact)), None)
-
-
-def _describe_app_impact(name: str, app: ImpactSummary) -> Figure:
-    period = next(filter(None, map(app.find_longest, _CAPTION_BY_IMPACT_TYPE)))
-    effect = "down" if is_outage(app) else _EFFECT_BY_IMPACT_TYPE.get(period.type, "slowed")
-    return Figure(f"{period.seconds:.0f}", f"{clip(name, APP_NAME_WIDTH)} {effect}", choose_impact_tone(app))
-
-
 def _list_other_stalls(record: FaultRecord) -> list[Line]:
-    """Return the stall of each app that the client impact figure does not name, longest first."""
-    shown = _choose_shown_app(record)
-    figures = (_describe_app_impact(name, app) for name, app in list_stalled(record.impact).items() if name != shown)
-    return [line((f"{figure.caption} {figure.digits}s", figure.style)) for figure in figures]
+    """Return the stall of each app that the client impact figure does not stand for, longest first."""
+    shown = find_headline(record)
+    headlines = (find_app_headline(name, app) for name, app in list_stalled(record.impact).items())
+    return [build_headline_figure(each, "bad").describe() for each in headlines if each and each != shown]
 
 
-def _join_other_stalls(record: FaultRecord, columns: int) -> Line:
-    """Join as many stalls as fit on one line, and count the rest."""
-    stalls = _list_other_stalls(record)
+def _join_other_stalls(record: FaultRecord, columns: int, figure_width: int) -> Line:
+    """Join as many stalls as fit on one line, and count the rest. A name that the figure had no room for is first."""
+    figure = describe_client_impact(record)
+    stalls = [*([] if fits_below(figure, figure_width) else [figure.describe()]), *_list_other_stalls(record)]
     for count in range(len(stalls), 0, -1):
         rest = line((f" +{len(stalls) - count}", "dim")) if count < len(stalls) else EMPTY_LINE
         joined = line(*join_parts(stalls[:count], sys.maxsize), *rest)
         if measure_width(joined) <= columns:
             return joined
     return EMPTY_LINE
-
-
-def _is_rejection(record: FaultRecord) -> bool:
-    """Return whether throughput fell because requests were rejected, which the header reports as failing."""
-    diagnosis = record.diagnosis
-    return diagnosis is not None and diagnosis.sql is not None and diagnosis.sql.is_rejection
 
 
 def list_timings(record: FaultRecord, view: View) -> list[Timing]:
@@ -274,52 +234,12 @@ def compare_with_pd(record: FaultRecord) -> Span:
     return ("PD has not noticed yet", "t") if record.running else ("PD did not notice", "dim")
 
 
-def _describe_impact_in_words(record: FaultRecord) -> Line:
-    if not record.impact.periods and not list_affected(record.impact):
-        return EMPTY_LINE
-    figure = describe_client_impact(record)
-    return line((f"{figure.caption} {figure.digits}s", figure.style))
-
-
 def _choose_bar_scale(longest_s: float) -> float:
     """Return the seconds that a full-width bar represents."""
     for scale_s in _BAR_SCALES_S:
         if scale_s >= longest_s:
             return scale_s
     return longest_s
-
-
-def _draw_figure(figure: Figure, width: int) -> list[Line]:
-    """Draw large digits with the caption below them."""
-    top, middle, bottom = draw_large_digits(figure.digits, figure.style)
-    lines = [top, (*middle, figure.unit), bottom, line((figure.caption, figure.caption_style))]
-    return [pad(cut(each, width - 1), width) for each in lines]
-
-
-def _draw_short_figure(figure: Figure, width: int) -> list[Line]:
-    """Draw large digits with the caption beside them. If that exceeds `width`, its last word gets its own line."""
-    top, middle, bottom = draw_large_digits(figure.digits, figure.style)
-    first_words = figure.caption
-    last_word = ""
-    if measure_width(middle) + count_cells(f" {figure.caption}") > width and " " in figure.caption:
-        first_words, _, last_word = figure.caption.rpartition(" ")
-    return [
-        line(*top, figure.unit),
-        line(*middle, (f" {first_words}", figure.caption_style)),
-        line(*bottom, (f" {last_word}", figure.caption_style)),
-    ]
-
-
-def _draw_short_figures(left: Figure, right: Figure, columns: int) -> list[Line]:
-    """Draw two figures in the height of their digits. If a caption would be cut, use plain text instead."""
-    left_lines = _draw_short_figure(left, columns // 2 - 1)
-    right_lines = _draw_short_figure(right, columns // 2)
-    min_left_width = max(map(measure_width, left_lines)) + 1
-    max_left_width = columns - max(map(measure_width, right_lines))
-    if min_left_width > max_left_width:
-        return [line((each.digits, each.style), each.unit, f" {each.caption}") for each in (left, right)]
-    left_width = max(min_left_width, min(columns // 2, max_left_width))
-    return [(*pad(first, left_width), *second) for first, second in zip(left_lines, right_lines, strict=True)]
 
 
 class DetectionTimer(Pane):
@@ -332,9 +252,12 @@ class DetectionTimer(Pane):
         self._smooth = SteadyFigures()
 
     def rebuild(self) -> None:
-        is_timing = bool(list_shown_records(self.view))
-        self.title = "Detection and impact" if is_timing else "Servers"
-        self.short_title = "Detection" if is_timing else ""
+        records = list_shown_records(self.view)
+        is_crowded = (
+            len(records) == 1 and self.body_height >= DIGIT_ROWS and not self._has_room_for_title(records[0], TITLE)
+        )
+        self.title = SHORT_TITLE if is_crowded else TITLE if records else "Servers"
+        self.short_title = "Detection" if records else ""
         super().rebuild()
 
     def _measure_servers(self) -> Servers:
@@ -352,14 +275,14 @@ class DetectionTimer(Pane):
         elif self.body_height >= DIGIT_ROWS and columns >= 2 * FIGURE_WIDTH:
             lines = self._draw_with_figures(records[0], columns)
         else:
-            lines = [join_parts(self._list_parts(records[0]), columns)]
+            lines = [join_parts(self._list_parts(records[0], columns), columns)]
             lines += [self._draw_timing(timing, records[0], columns) for timing in list_timings(records[0], self.view)]
         return [Row(each) for each in lines]
 
     def _draw_in_words(self, record: FaultRecord, columns: int, count: int) -> list[Line]:
         """Draw a text summary of one of `count` concurrent faults, on two lines if there is space."""
         title = line((record.title, "act"))
-        parts = [part for part in self._list_parts(record) if part != title]
+        parts = [part for part in self._list_parts(record, columns - 2) if part != title]
         if self.body_height < 2 * count:
             return [join_parts([title, *parts], columns)]
         return [title, line("  ", *join_parts(parts, columns - 2))]
@@ -368,26 +291,26 @@ class DetectionTimer(Pane):
         """Draw detection time and client impact side by side, with the other timings on the right or below."""
         if self.body_height == DIGIT_ROWS:
             figures = (describe_detection(record, self.view.now), describe_client_impact(record))
-            return _draw_short_figures(*figures, columns)
+            return draw_short_figures(*figures, columns)
         if columns < 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH:
             return self._draw_with_timings_below(record, columns)
         return self._draw_with_timings_beside(record, columns)
 
     def _draw_both_figures(self, record: FaultRecord, width_each: int) -> list[Line]:
-        detection = _draw_figure(describe_detection(record, self.view.now), width_each)
-        impact = _draw_figure(describe_client_impact(record), width_each)
+        detection = draw_tall_figure(describe_detection(record, self.view.now), width_each)
+        impact = draw_tall_figure(describe_client_impact(record), width_each)
         return [(*left, *right) for left, right in zip(detection, impact, strict=True)]
 
     def _draw_with_timings_below(self, record: FaultRecord, columns: int) -> list[Line]:
         return [
             *self._draw_both_figures(record, columns // 2),
-            _join_other_stalls(record, columns) or line(compare_with_pd(record)),
+            _join_other_stalls(record, columns, columns // 2) or line(compare_with_pd(record)),
             _join_timings(self._rank_known_timings(record), columns),
         ]
 
     def _draw_with_timings_beside(self, record: FaultRecord, columns: int) -> list[Line]:
         left_width = 2 * FIGURE_WIDTH
-        stalls = _join_other_stalls(record, left_width - 1)
+        stalls = _join_other_stalls(record, left_width - 1, FIGURE_WIDTH)
         left_lines = [*self._draw_both_figures(record, FIGURE_WIDTH), stalls, line(compare_with_pd(record))]
 
         timings = self._list_bar_timings(record)
@@ -452,12 +375,14 @@ class DetectionTimer(Pane):
         length = round(min(1.0, timing.seconds / scale_s) * full_length)
         return line(("━" * length + "●", "info"))
 
-    def _list_parts(self, record: FaultRecord) -> list[Line]:
-        """Return the parts of a fault's one-line text summary."""
+    def _list_parts(self, record: FaultRecord, columns: int) -> list[Line]:
+        """Return the parts of a fault's one-line text summary, in which the impact follows the first part."""
         title = line((record.title, "act"))
-        impact = [_describe_impact_in_words(record), *_list_other_stalls(record)[: MAX_NAMED_APPS - 1]]
+        room = columns - len(DETECTION_PART if record.injection else f"{record.title} · ")
+        headline = describe_client_impact(record).describe(room) if find_headline(record) else EMPTY_LINE
+        impact = [headline, *_list_other_stalls(record)[: MAX_NAMED_APPS - 1]]
         if not record.injection and not record.before:
-            return [title, line((NOT_INJECTED, "dim")), *impact, line(compare_with_pd(record))]
+            return [title, impact[0], line((NOT_INJECTED, "dim")), *impact[1:], line(compare_with_pd(record))]
         if record.detected is not None and not record.before:
             detection_line = line(
                 ("detected in ", "dim"), (f"{format_detection_time(record, self.view.now)}s", "strong")
@@ -472,7 +397,10 @@ class DetectionTimer(Pane):
         records = list_shown_records(self.view)
         if len(records) != 1 or self.body_height < DIGIT_ROWS:
             return EMPTY_LINE  # These layouts show the title in the body.
-        return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act"))
+        return line((records[0].title, "act")) if self._has_room_for_title(records[0], self.title) else EMPTY_LINE
+
+    def _has_room_for_title(self, record: FaultRecord, pane_title: str) -> bool:
+        return count_cells(record.title) + len(pane_title) + BORDER_WIDTH <= self.body_width
 
     def build_footer(self) -> Line:
         """Return the recovery and first-token timings if the pane body has no room for them."""
@@ -482,14 +410,16 @@ class DetectionTimer(Pane):
         later_timings = list_later_timings(records[0])
         if not later_timings or self._has_room_for_later_timings(records[0]):
             return EMPTY_LINE
-        return _join_timings(later_timings, self.body_width - 2)
+        head = line(("since fault: " if records[0].injection else "since onset: ", "dim"))
+        joined = _join_timings(later_timings, self.body_width - 2 - measure_width(head))
+        return line(*head, *joined) if joined else EMPTY_LINE
 
     def build_summary(self) -> list[Line]:
         records = list_shown_records(self.view)
         if not records:
             return summarize_usage(self._measure_servers()) or [line((IDLE_TEXT, "dim"))]
         if len(records) == 1:
-            return self._list_parts(records[0])
+            return self._list_parts(records[0], self.summary_width)
         return [line((f"{each.title} ", "act"), self._summarize_detection(each)) for each in records]
 
     def _summarize_detection(self, record: FaultRecord) -> Span:

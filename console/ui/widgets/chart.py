@@ -151,11 +151,13 @@ def draw_chart(
     rows: int,
     *,
     probes: Sequence[TrafficSample] = (),
+    subject: str = "",
 ) -> list[Line]:
     """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis.
 
     Args:
         probes: Read probe samples, which are drawn dashed where there is no traffic, with 100% at the baseline.
+        subject: Whose throughput it is, if other durations on screen have other subjects.
     """
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
     top_level = rows - (2 if has_mark_row else 1)
@@ -175,7 +177,7 @@ def draw_chart(
     cell_rows = [draw_marks(marks, axis), *plot.rows] if has_mark_row else plot.rows
     axis_row = draw_band(draw_ticks(axis, values), periods, axis)
 
-    label_periods(cell_rows, axis_row, periods, axis)
+    label_periods(cell_rows, axis_row, periods, axis, subject)
     if clipped_ops:
         peak_column = max(clipped_ops, key=clipped_ops.__getitem__)
         peak = format_axis_number(round_to_two_digits(clipped_ops[peak_column]))

@@ -48,7 +48,9 @@ class _Placement(NamedTuple):
         return not any(map(_is_text, surroundings))
 
 
-def label_periods(canvas: Canvas, axis_row: list[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis) -> None:
+def label_periods(
+    canvas: Canvas, axis_row: list[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis, subject: str = ""
+) -> None:
     """Label the shaded areas and the bands. If space is tight, outages and later periods take priority."""
     visible = [period for period in periods if period.type is not ImpactType.UNKNOWN and find_columns(period, axis)]
     limit = MAX_NARROW_LABELS if axis.columns < MIN_WIDE_COLUMNS else None
@@ -56,7 +58,13 @@ def label_periods(canvas: Canvas, axis_row: list[Span], periods: Sequence[Impact
         columns = find_columns(period, axis)
         label = label_period(period)
         if period.type in AREA_STYLES:
-            _write_first(_place_area_label(canvas, label, columns, AREA_STYLES[period.type]))
+            is_named = bool(subject) and period.type is not ImpactType.NO_TRAFFIC
+            style = AREA_STYLES[period.type]
+            _write_first(
+                _place_area_label(
+                    canvas, f"{subject} {label}" if is_named else label, columns, style, may_shorten=not is_named
+                )
+            )
         else:
             _write_first(_place_band_label(canvas, axis_row, label, columns, BAND_STYLES[period.type]))
 
@@ -82,7 +90,9 @@ def _write_first(placements: Iterator[_Placement]) -> None:
             return
 
 
-def _place_area_label(canvas: Canvas, label: str, columns: range, style: PeriodStyle) -> Iterator[_Placement]:
+def _place_area_label(
+    canvas: Canvas, label: str, columns: range, style: PeriodStyle, *, may_shorten: bool
+) -> Iterator[_Placement]:
     """Yield positions inside the area, then beside it, and finally inside it for the duration alone."""
     filled = [y for y, row in enumerate(canvas) if style.fill in row[columns.start : columns.stop]]
     middle = filled[(len(filled) - 1) // 2] if filled else len(canvas) - 1
@@ -96,8 +106,8 @@ def _place_area_label(canvas: Canvas, label: str, columns: range, style: PeriodS
     text = f"{label} →"
     for row in rows:
         yield _Placement(row, columns.start - 1 - len(text), text, style.tone)
-    _, _, duration = label.rpartition(" ")
-    yield from _place_inside(rows, duration, columns, style)
+    if may_shorten:
+        yield from _place_inside(rows, label.rpartition(" ")[2], columns, style)
 
 
 def _place_band_label(
