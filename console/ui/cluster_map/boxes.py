@@ -22,7 +22,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from console.model.health.component_status import Links, LinkState
-from console.ui.styled_text import Line, Span, clip, cut_words, get_plain_text, measure_width, wrap
+from console.ui.styled_text import Line, Span, clip, get_plain_text, measure_width, wrap
 from console.util.structs import replace
 
 from .box_plan import MIN_GAP, RAIL_COLUMNS, RING_COLUMNS, SQL_BOX_WIDTH, BoxPlan, can_list_stores
@@ -117,7 +117,8 @@ def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room
         servers = servers[:1]  # Drop the count of the other servers.
     if servers:
         servers.append(("", ((link, LINE_STYLE),)))
-    clients = cut_words(clients, room - sum(measure_width(text) for _, text in servers))  # Never within a number.
+    client_room = room - sum(measure_width(text) for _, text in servers)
+    clients = content.fit_clients(client_room)
     _write_centred(canvas, middle, y, [*servers, ("", clients)])
 
 

@@ -19,7 +19,7 @@ from console.model.servers.domains import Domain
 from console.model.servers.locations import map_zones
 from console.model.view import View
 from console.model.vocabulary import FaultType
-from console.monitor.impact.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
+from console.monitor.impact.cluster_status import ClusterStatus, State, build_cluster_status, evaluate_shown_regions
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.source_labels import choose_status_glyph, choose_status_tone
 from console.ui.status_labels import IMPACT_TONES, LoadState, find_load_state
@@ -434,11 +434,15 @@ class MapReader:
             status = _describe_service(self._view, self._status)
         clients = join_parts([head, line(status)], _UNLIMITED_WIDTH, (": ", "dim"))
 
+        state = None if lost_loads or self._status.is_unknown else self._status.client_state
+        wordings = () if state is None else (_name_effect(state), state.effect, state.brief)
+        shorter = tuple(line(*head, (": ", "dim"), (text, status[1])) for text in wordings if text)
+
         transactions = self._describe_transactions()
         if not transactions:
-            return (clients,)
+            return (clients, *shorter)
         brief_form = line(*head, (": ", "dim"), *transactions) if self._status.client_state is None else clients
-        return line(*clients, (" · ", "dim"), *transactions), brief_form
+        return line(*clients, (" · ", "dim"), *transactions), brief_form, *shorter
 
 
 def _name_status(status: ComponentStatus) -> Span:
@@ -488,13 +492,17 @@ def shorten_address(name: str, names: Collection[str]) -> str:
     return clean_text(f":{port}") if sum(each.endswith(f":{port}") for each in names) == 1 else ""
 
 
+def _name_effect(clients: State) -> str:
+    return clients.effect if clients.effect and not clients.brief else clients.summary
+
+
 def _describe_service(view: View, status: ClusterStatus) -> Span:
     """Return the client status based on the available measurements."""
     series = view.impact.shown
     if status.is_unknown:
         return ("unknown", "dim")
     if (clients := status.client_state) is not None:
-        text = clients.effect if clients.effect and not clients.brief else clients.summary
+        text = _name_effect(clients)
         if series is not None and view.impact.find_ongoing(ImpactType.DEGRADED) is not None:
             unit = "QPS" if series.source is Source.TIDB else "ops/s"
             text = f"{format_count(round_to_two_digits(series.latest.ops))} {unit}, {text}"

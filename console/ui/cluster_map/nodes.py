@@ -9,7 +9,7 @@ from msgspec import Struct
 from console.model.health.component_status import ComponentStatus, Links, LinkState
 from console.model.servers.domains import PATH_SEPARATOR
 from console.ui.source_labels import choose_status_tone
-from console.ui.styled_text import EMPTY_LINE, Line, Span, cut, line, measure_width
+from console.ui.styled_text import EMPTY_LINE, Line, Span, cut_words, line, measure_width
 
 from .canvas import INJECTED_MARK
 
@@ -149,7 +149,7 @@ class MapContent(Struct, frozen=True):
         for variant in self.clients:
             if measure_width(variant) <= width:
                 return variant
-        return cut(self.clients[-1], width)
+        return cut_words(self.clients[-1], width)  # Never within a number.
 
     def is_cut_injected(self, left: Node, right: Node) -> bool:
         """Return whether a partition was injected between two nodes."""

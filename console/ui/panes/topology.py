@@ -217,7 +217,10 @@ class Topology(TopologyTable):
         elif not build_cluster_status(self.view).is_unknown:
             problems = find_health_problems(self.view.cluster)
             if problems:
-                parts.append(line(("▲ ", "warn"), (problems[0].text, "t")))
+                kind, component, text = problems[0]
+                if len(f"▲ {text}") > self.body_width - 2:
+                    text = ": ".join(filter(None, (component, kind.replace("-", " "))))
+                parts.append(line(("▲ ", "warn"), (text, "t")))
         if (endpoint := describe_endpoint(self.view)) and endpoint.is_failing:
             parts.insert(0, endpoint.detail[:-1])  # Drop the address.
         parts += [line(glyph, (f" {word}", "dim")) for glyph, word in _list_legend(content)]

@@ -33,7 +33,7 @@ from .board import Board
 from .chart_marks import draw_mark
 
 NOTICE_GLYPHS = {"good": "●", "warn": "▲", "bad": "✖", "info": "▸"}
-MAX_CAPTION_ROWS = 3
+MAX_CAPTION_ROWS = 6  # About 450 characters at 80 columns.
 HINT_PADDING = 4  # Space reserved around each key hint.
 MIN_WIDE_COLUMNS = 100  # A narrower check bar uses shorter labels.
 MIN_TRACK_WIDTH = 10
