@@ -39,7 +39,7 @@ _BOTTOM_MARGIN = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_SOURCES = 5
-SIMULATED_HINT = t"Simulated incidents are not counted here; see `chaos-console report weekly --sim`."
+SIMULATED_HINT = t"Simulated incidents are excluded; see `chaos-console report weekly --sim`."
 
 
 class ReportPeriod(Struct, frozen=True):
@@ -122,7 +122,7 @@ def build_period_report(
         *_build_header(runs, period, len(findings), missed_targets),
         t"## Summary",
         t"" if events is None else _summarize_events(events),
-        *_build_summary(runs, period, outages, previous_outages, demo_count),
+        *_build_summary(runs, period, outages, previous_outages, demo_count, lists_all=events is not None),
         *(incidents if events is None else _list_events(events)),
         *_list_findings(findings),
         t"## Recommendations",
@@ -211,13 +211,17 @@ def _build_summary(
     outages: Sequence[UnplannedOutage],
     previous_outages: Sequence[UnplannedOutage] | None,
     demo_count: int,
+    *,
+    lists_all: bool,
 ) -> list[Template]:
     lines = [_compare_outages(outages, previous_outages)]
+    if lists_all:  # The report also has injected and simulated events, which these figures omit.
+        lines = [t"Unplanned, with a ticket, on live clusters: {summarize_outages(outages)}."]
     if period.watched_s is not None:
         lines.append(_describe_coverage(period.watched_s, period.data_end - period.since))
     # Simulated runs, or no live monitoring at all, suggest that the reader wants the other report.
     shows_simulated_hint = not period.is_simulated and (_count_simulated(runs) > 0 or period.watched_s == 0)
-    if shows_simulated_hint:
+    if shows_simulated_hint and not lists_all:
         lines.append(SIMULATED_HINT)
     if demo_count:
         lines.append(t"{pluralize(demo_count, 'demo')} excluded from the run counts.")

@@ -45,6 +45,7 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
     detected_s = None if record.before or record.detected is None else max(0.0, record.detected - record.began)
     undetected = Detection.UNKNOWN if record.before else Detection.MISSED
     apps = _list_apps(impact, is_final=not is_ongoing)
+    totals = _describe_effects(replace(impact, apps={}), is_final=not is_ongoing, names_clients=not apps)
     return replace(
         disruption,
         title=clean_line(record.title),
@@ -57,14 +58,12 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
         detected_s=None if detected_s is None else round(detected_s, 1),
         diagnosed_fault="" if diagnosis is None else str(diagnosis.fault),
         is_misdiagnosed=bool(record.injections) and record.is_misdiagnosed,
-        cause="" if diagnosis is None else clean_line(_describe_cause(diagnosis), MAX_TEXT_CHARS),
+        cause="" if diagnosis is None else clean_line(_describe_cause(diagnosis, record), MAX_TEXT_CHARS),
         side_effects=tuple(dict.fromkeys(clean_line(name_side_effect(each)) for each in record.side_effects)),
         effect=_evaluate_effect(record, cluster) if headline is None else Effect.AFFECTED,
         headline="" if headline is None else clean_line(headline.describe(is_final=not is_ongoing)),
         headline_s=None if headline is None else round(headline.period.seconds, 1),
-        clients=clean_line(
-            _describe_effects(replace(impact, apps={}), is_final=not is_ongoing, names_clients=not apps)
-        ),
+        clients="" if apps and impact.is_elsewhere else clean_line(totals, MAX_TEXT_CHARS),
         apps=apps,
         blind_spots=tuple(list_blind_spots(record, cluster)),
         advice=clean_line(_advise(record, diagnosis, cluster), MAX_TEXT_CHARS),
@@ -93,12 +92,14 @@ def _is_unexplained(record: FaultRecord) -> bool:
     return record.diagnosis is None or record.diagnosis.fault == FaultType.UNKNOWN
 
 
-def _describe_cause(diagnosis: Diagnosis) -> str:
+def _describe_cause(diagnosis: Diagnosis, record: FaultRecord) -> str:
     if diagnosis.sql is not None:
         return f"At the time: {diagnosis.sql.headline} {diagnosis.sql.statement}".strip()
     if diagnosis.sections is None:
         return f"According to the model: {diagnosis.summary}."
-    return " ".join((*diagnosis.sections.cause[:1], diagnosis.sections.headline, *diagnosis.sections.cause[1:]))
+    # The headline names the target and a duration, which an injected fault's title and length already give.
+    headline = () if record.kind in FAULTS and not record.is_misdiagnosed else (diagnosis.sections.headline,)
+    return " ".join((*diagnosis.sections.cause[:1], *headline, *diagnosis.sections.cause[1:]))
 
 
 def _list_apps(impact: ImpactSummary, *, is_final: bool) -> tuple[AppImpact, ...]:
@@ -144,9 +145,9 @@ def _advise(record: FaultRecord, diagnosis: Diagnosis | None, cluster: Cluster) 
     roles = {find_role(cluster, name) for name in list_components(record)}
     if fault is not None and fault.status.is_lost and (record.injections or not record.running):
         elections = ElectionSettings.read(cluster)
-        stalls = (each.find_longest(ImpactType.STALLED) for each in (impact, *list_affected(impact).values()))
-        if roles == {Role.STORE} and (stall := next(filter(None, stalls), None)):
-            return format_sentence(advise_on_stall(stall, elections))
+        headline = find_headline(record)
+        if roles == {Role.STORE} and headline is not None and headline.period.type is ImpactType.STALLED:
+            return format_sentence(advise_on_stall(headline.period, elections))
         if roles == {Role.PD} and (texts := advise_on_tso_stall(impact.blocked_s or impact.stalled_s, elections)):
             return format_sentence(texts[0])
         if roles == {Role.TIDB}:
