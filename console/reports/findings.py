@@ -10,6 +10,7 @@ from console.model.advice import Advice
 from console.model.checks import CheckStatus
 from console.model.experiment import Status
 from console.model.fault import Outcome
+from console.model.fault_types import FAULTS
 from console.model.injections.user_command import COMMAND
 from console.model.result_summary import REVERT_STEP
 from console.model.results.checklist import SCRATCH_LAB, Checklist
@@ -154,11 +155,12 @@ def _build_disruption_finding(
     if still_open := [ticket for ticket in tickets if ticket in unresolved]:
         status.append(f"Not resolved: {join_words(still_open)}.")
     problem = "; ".join(f"{app.name} {app.text}" for app in affected) or last.headline
+    cause = "" if last.kind in FAULTS and problem else last.cause  # The title of a known fault says as much.
     advice = [last.advice, "Add monitoring for it, because it was not detected." * (last.detection is Detection.MISSED)]
     return ReportFinding(
         title=last.heading + (" (simulated)" if last.mode == Mode.SIMULATED else ""),
         severity=Severity.HIGH if last.origin is Origin.NONE else Severity.MEDIUM,
-        problem=f"{problem}." if problem else last.cause or format_sentence(last.clients),
+        problem=" ".join(filter(None, (f"{problem}." if problem else format_sentence(last.clients), cause))),
         is_fixed=is_fixed,
         status=" ".join(filter(None, status)),
         advice=() if is_fixed else tuple(Advice(fix=text) for text in advice if text),

@@ -22,7 +22,7 @@ class Origin(LabeledEnum):
     DEMO = "demo", "injected by a demo"
     RUN = "run", "injected by a test or an experiment"
     OTHER = "other", "injected"  # by a process that left no log
-    NONE = "not-injected", "not injected"
+    NONE = "not-injected", "not injected by the console"
 
 
 class Detection(StrEnum):

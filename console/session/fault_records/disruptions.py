@@ -127,7 +127,10 @@ def _sum_stalls(impact: ImpactSummary) -> float:
 
 def _describe_effects(impact: ImpactSummary, *, is_final: bool, names_clients: bool = False) -> str:
     stall_count = len(impact.select(ImpactType.STALLED))
+    latency = impact.find_longest(ImpactType.HIGH_LATENCY)
+    is_latency_named = latency is not None and not (stall_count or impact.select(ImpactType.DEGRADED))
     details = (
+        f"high latency for {format_outage(latency.seconds)}" if latency and is_latency_named else "",
         describe_error_codes(impact.error_codes, stated_total=impact.errors),
         f"longest of {stall_count} stalls, {format_outage(_sum_stalls(impact))} in total" if stall_count > 1 else "",
         "partly not measured" if impact.periods and not impact.is_complete else "",

@@ -6,6 +6,7 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,7 +19,7 @@ from console.reports.result_page import build_event_page
 from console.storage import Database, StorageError
 from console.storage.audit_log.audit_rows import list_period_data
 from console.storage.checklists import list_checklists
-from console.storage.fault_times import FaultIndex, list_fault_times
+from console.storage.fault_times import FaultIndex, end_reverted_tickets, list_fault_times
 from console.storage.journal import list_past_injections
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.runs import list_run_summaries
@@ -75,6 +76,8 @@ async def _run_blocking[T](work: Callable[[], T]) -> T:
 async def _load_report(
     db: Database, since: float, until: float, logs: Sequence[SessionLog], problems: list[str], only: SessionLog | None
 ) -> EventReport:
+    with suppress(StorageError):  # A read-only database is reported unchanged.
+        await end_reverted_tickets(db)
     logged = [each for log in logs for each in log.disruptions if each.began_wall < until and each.until_wall >= since]
     journal = await list_past_injections(db, since, until, [name for each in logged for name in each.injections])
     histories = [
