@@ -216,7 +216,7 @@ async def test_calm_rates_are_redrawn_once_per_period_but_a_failure_immediately(
 
 async def test_map_does_not_cut_the_duration_of_an_outage() -> None:
     async with open_app(view=build_apps("shop", "billing_api_v22", down=["billing_api_v22"]), size=(80, 24)) as ui:
-        assert re.search(r"clients: .*(for 24s|…) +│", ui.read_text("#topology"))
+        assert re.search(r"clients: .*(down for 24s|down) +│", ui.read_text("#topology"))
 
 
 async def test_help_lists_the_pane_key() -> None:
