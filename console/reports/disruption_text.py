@@ -52,10 +52,10 @@ class EventReport(Struct, frozen=True, kw_only=True):
     def list_caveats(self) -> Iterator[str]:
         total = len(self.disruptions)
         if count := sum(each.mode == Mode.SIMULATED for each in self.disruptions):
-            share = "Everything" if count == total else f"{count} of the {total}"
+            share = "Everything" if count == total else f"{count} of {total} events"
             yield f"{share} happened on a simulated cluster, which says nothing about a real one."
         if count := sum(each.effect is Effect.UNKNOWN for each in self.disruptions):
-            yield f"The client impact of {count} of the {total} is unknown, or only partly measured."
+            yield f"The client impact of {count} of {pluralize(total, 'event')} is unknown, or only partly measured."
         yield from (format_sentence(f"this report is incomplete: {problem}") for problem in self.problems)
 
     def list_blind_spots(self) -> list[str]:

@@ -132,10 +132,11 @@ class Session(SessionParts):
     def activity(self) -> Activity:
         """What a fault that is injected now belongs to."""
         if self._demo is not None:
-            return Activity(Origin.DEMO, is_presented=True)
+            return Activity(Origin.DEMO, is_presented=True, app_legend=self.app_legend)
         if self.resources.is_inject_command:
             return Activity(Origin.INJECT)
-        return Activity(Origin.RUN if self.has_run_in_progress else Origin.CONSOLE, self._aliases is not None)
+        origin = Origin.RUN if self.has_run_in_progress else Origin.CONSOLE
+        return Activity(origin, self._aliases is not None, self.app_legend)
 
     @property
     def is_closing(self) -> bool:

@@ -16,6 +16,7 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, Verdict, format_analysis
 from console.model.crash import EndReason
 from console.model.health.membership import list_components
+from console.model.impact_periods import ImpactType
 from console.model.injections.fault_record import FaultRecord, align_periods
 from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist, ChecklistRow, ScenarioChart
@@ -23,7 +24,9 @@ from console.model.session.tasks import Task
 from console.model.view import Mode, View
 from console.monitor.impact.apps.app_outcome import summarize_clients
 from console.monitor.impact.fault_outcome import FaultOutcome, build_outcome
+from console.monitor.impact.headline import find_headline
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
+from console.ui.panes.large_figures import WORST_APP
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.private_text import hide_private
 from console.util.safe_output import clean_line
@@ -32,6 +35,7 @@ from console.util.structs import replace
 from .formatting import format_seconds
 
 MAX_OUTCOMES = 40  # Only the most recent outcomes are shown.
+MAX_CAPTION_NAME = 15  # With its effect, it fits below a large number.
 MAX_TEXT_LENGTH = 300
 _STALL_NOTE = (
     "a stall is measured on client throughput; the data check's own requests fail until its last region is back"
@@ -129,7 +133,7 @@ class ClosingCard:
                 outcome = build_outcome(record)
                 times = {
                     "time to detect": outcome.detected_s,
-                    "clients stalled": record.impact.stalled_s or None,
+                    **_caption_stall(record),
                     "until PD noticed": outcome.pd_noticed_s,
                 }
         return tuple((caption, seconds) for caption, seconds in times.items() if seconds is not None)
@@ -294,6 +298,15 @@ class ClosingCard:
             periods=tuple(align_periods(impact.periods, view.fault_records)),
             marks=tuple(numbered_marks if self._fault_count > 1 else view.marks),
         )
+
+
+def _caption_stall(record: FaultRecord) -> dict[str, float]:
+    """Return the dashboard's large number by its caption, if it is a stall."""
+    headline = find_headline(record)
+    if headline is None or headline.period.type is not ImpactType.STALLED:
+        return {}
+    caption = f"{WORST_APP} {headline.effect}" if len(headline.subject) > MAX_CAPTION_NAME else headline.caption
+    return {f"longest of {headline.repeats} stalls" if headline.repeats > 1 else caption: headline.period.seconds}
 
 
 def _describe_detection(outcome: FaultOutcome) -> str:

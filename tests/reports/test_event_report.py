@@ -134,6 +134,15 @@ def test_session_is_selected_by_name_and_a_damaged_one_is_reported(capsys: pytes
     assert f"incomplete: failed to read sessions/{second}.json" in day
 
 
+def test_masked_app_is_named_only_in_the_report_of_a_period(capsys: pytest.CaptureFixture[str]) -> None:
+    masked = replace(KILL, headline="app1 stalled 19s", apps=(replace(STALLED, name="app1"),))
+    save_log("demo", masked, is_presented=True, app_legend={"app1": "payroll"})
+    assert "payroll" not in read_report(capsys, "--session", "last", "--json")
+    day = read_report(capsys, *DAY)
+    assert "payroll stalled 19s" in day
+    assert "app1" not in day
+
+
 def save_test(at_s: float, verdict: str, **fields: Any) -> Checklist:
     stamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime(TODAY + at_s))
     test = build_test(build_row("tidb-pause", verdict), at=TODAY + at_s, id=f"{stamp}-a", **fields)

@@ -106,6 +106,7 @@ class SessionLog(Struct, frozen=True, kw_only=True):
     began_wall: float
     until_wall: float
     is_presented: bool = False  # it ran a demo, so its page hides addresses
+    app_legend: dict[str, str] = {}  # the real name of each masked app, which only the report of a period uses
     disruptions: tuple[Disruption, ...] = ()
 
 

@@ -7,6 +7,7 @@ Tickets add the outages that no log has, such as those from before session logs 
 from __future__ import annotations
 
 import math
+import re
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -16,7 +17,7 @@ from console.model.checks import CheckStatus
 from console.model.fault import DETACHED_OWNER, HIDDEN_NAME, InjectionState, group_by_request
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry, TicketEvent
 from console.model.results.checklist import Checklist
-from console.model.results.disruption import Detection, Disruption, Effect, Note, Origin
+from console.model.results.disruption import Detection, Disruption, Effect, Note, Origin, SessionLog
 from console.model.view import Mode
 from console.reports.comparison import name_group
 from console.reports.findings import DEMO_TYPE
@@ -63,6 +64,27 @@ def list_occurrences(histories: Iterable[History]) -> list[Occurrence]:
         parts = split_history(entries)
         occurrences += [Occurrence(ticket, part, part is parts[-1]) for part in parts]
     return sorted(occurrences, key=lambda each: each.began_wall)
+
+
+def unmask_apps(log: SessionLog) -> SessionLog:
+    """Restore the names that a demo masked, because `app1` is another app in each session."""
+    if not log.app_legend:
+        return log
+
+    def unmask(text: str) -> str:
+        return re.sub(r"\w+", lambda word: log.app_legend.get(word[0], word[0]), text)
+
+    disruptions = (
+        replace(
+            each,
+            headline=unmask(each.headline),
+            cause=unmask(each.cause),
+            advice=unmask(each.advice),
+            apps=tuple(replace(app, name=log.app_legend.get(app.name, app.name)) for app in each.apps),
+        )
+        for each in log.disruptions
+    )
+    return replace(log, disruptions=tuple(disruptions))
 
 
 def merge_injections(

@@ -65,7 +65,7 @@ async def load_session_report(db: Database, log: SessionLog) -> EventReport:
 async def load_period_report(db: Database, since: float, until: float) -> EventReport:
     """Return the report of all clusters for a period in Unix seconds. Raises StorageError."""
     logs, problems = await _run_blocking(lambda: list_session_logs(db.path.parent, since, until))
-    return await _load_report(db, since, until, logs, problems, None)
+    return await _load_report(db, since, until, list(map(merging.unmask_apps, logs)), problems, None)
 
 
 async def _run_blocking[T](work: Callable[[], T]) -> T:

@@ -7,7 +7,7 @@ import contextlib
 import logging
 import time
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from console.model.injections.fault_record import FaultRecord
@@ -34,6 +34,7 @@ class Activity(NamedTuple):
 
     origin: Origin
     is_presented: bool = False
+    app_legend: Mapping[str, str] = frozendict()
 
 
 class SessionLogWriter:
@@ -120,6 +121,7 @@ class SessionLogWriter:
         for record, disruption in self._summaries.values():
             tickets = (ticket_by_incident.get(each.incident.id) for each in (*record.incidents, *record.side_effects))
             disruptions.append(replace(disruption, tickets=tuple(dict.fromkeys(filter(None, tickets)))))
+        activity = self._find_activity()
         return SessionLog(
             id=self.id,
             lab=self._lab,
@@ -127,7 +129,8 @@ class SessionLogWriter:
             mode=resources.mode.value,
             began_wall=resources.clock.started_wall,
             until_wall=resources.clock.wall(),
-            is_presented=self._find_activity().is_presented,
+            is_presented=activity.is_presented,
+            app_legend=dict(activity.app_legend),
             disruptions=tuple(disruptions),
         )
 
