@@ -87,7 +87,7 @@ async def _load_report(
     ]
     notes = [
         (str(data.get("lab")), Note(at_wall, str(data.get("text"))))
-        for at_wall, data in await list_period_data(db, "note", since, until)
+        for at_wall, data in await list_period_data(db, "note", since, until + merging.MAX_NOTE_DELAY_S)
     ]
     if only is not None:
         journal = [each for each in journal if each.injection.lab == only.lab]
@@ -116,7 +116,8 @@ async def _load_report(
     )
     merged.sort(key=lambda each: each.began_wall)
     disruptions = merging.link_runs(merged, tests, runs, {log.id: log.began_wall for log in logs})
-    other_notes = merging.attach_notes(disruptions, notes)
+    # A later note can still belong to a disruption, as when the console was killed before it saved its log again.
+    other_notes = [note for note in merging.attach_notes(disruptions, notes) if note.at_wall < until]
 
     if only is None:
         own_ids = {each.id for each in tests if since <= each.began_wall < until}
