@@ -94,6 +94,8 @@ def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
 
 def summarize_rounds(records: Sequence[FaultRecord], check: CheckState | None) -> str:
     """Return the final caption of a demo with several faults."""
+    if not records:
+        return "No fault took effect."
     delays = [record.detected - record.began for record in records if record.detected is not None]
     parts = [f"{len(delays)} of {pluralize(len(records), 'fault')} detected"]
     if delays:

@@ -31,6 +31,7 @@ from .registry import Registry
 from .revert import loop
 from .revert.undo_choice import Trigger
 from .revert.watchdog_process import LOG_NAME, WatchdogProcess, open_log, restart_if_killed, spawn_watchdog
+from .user_commands import shell_job
 
 POLL_S = 1.0
 MAX_IDLE_S = 10.0  # the watchdog exits after this time with nothing to do
@@ -183,6 +184,7 @@ async def _run_process(database: Path, address: str, project: str, lab_id: str) 
     db = await Database.open(database, repair=False, checks_all=False, is_urgent=True)
     platform = find_platform(address)
     platform.preload_reverts(address)  # An injection waits for the lease, so this precedes the fault.
+    shell_job.preload()
     lab = platform.open_lab(lab_id, address, project, _load_settings())
     try:
         await run_watchdog(lab, db, stop=stop)

@@ -42,6 +42,14 @@ from tests.support.sql_apps import DENIED, SERVED, open_with_apps
 KILL = 'does = "inject"\nkind = "kill"\ntarget = "tikv1"'
 PASSWORD = "qz7-hunter"
 COMMAND = f'does = "command"\nrun = "touch ran; true -p{PASSWORD}"\nundo = "rm ran"'
+# The consistency check would take most of the test's time.
+WITHOUT_CHECK = """
+import runpy
+from unittest.mock import AsyncMock
+from console.demo.check_chapters import ConsistencyChapters
+ConsistencyChapters.start_in_background = AsyncMock()
+runpy.run_module("console", run_name="__main__")
+"""
 
 
 def write_script(folder: Path, *chapters: str, head: str = 'title = "Day"') -> Path:
@@ -124,10 +132,12 @@ def test_simulator_runs_no_command(tmp_path: Path) -> None:
 async def test_watchdog_runs_the_undo_after_the_console_is_killed(tmp_path: Path) -> None:
     run = f"true -p{PASSWORD}; sleep 300 & echo $! > pid.new; mv pid.new pid; wait"
     path = write_script(tmp_path, f'does = "command"\nread_s = 0\nrun = "{run}"\nundo = "echo x >> undone"', "outage")
-    lab_env = SimEnv(speed=1.0)
+    lab_env = SimEnv(speed=1.0, target=100)
     try:
         async with open_shell(lab_env, tmp_path / "state") as shell, asyncio.timeout(3 * DEADLINE_S):
-            console = await shell.start("-m", "console", "demo", str(path), "--auto", "--yes", *shell.cluster_options)
+            console = await shell.start(
+                "-c", WITHOUT_CHECK, "demo", str(path), "--auto", "--yes", *shell.cluster_options
+            )
             try:
                 while b"command on cluster for" not in (line := await console.stdout.readline()):
                     assert line, await console.stderr.read()

@@ -7,6 +7,7 @@ outlast the console. Every function blocks.
 
 from __future__ import annotations
 
+import importlib
 import os
 import signal
 import subprocess
@@ -35,6 +36,11 @@ command=$CHAOS_CONSOLE_COMMAND; unset CHAOS_CONSOLE_COMMAND
 _KEEP_GROUP = "exec sleep 3600"
 
 
+def preload() -> None:
+    """Import what ending a job needs, because the installation may be gone by then."""
+    importlib.import_module("psutil")
+
+
 class ShellJob:
     """One run of a command. It exists once its directory does."""
 
@@ -47,6 +53,7 @@ class ShellJob:
         Args:
             keeps_group: Let `end` find the command's process group after the command has exited.
         """
+        preload()
         self.folder.mkdir(mode=0o700)
         (self.folder / f"began.{read_boot_clock():.0f}").touch()
         process = subprocess.Popen(
