@@ -125,6 +125,8 @@ def test_simulator_runs_no_command(tmp_path: Path) -> None:
     path = write_script(tmp_path, COMMAND.replace("rm ran", "touch ran"), "detect", "report")
     output = CliRunner().invoke(demo, [str(path), "--sim", "--auto", "--yes"]).output
     assert "INCONCLUSIVE   1 command not run on the simulator" in output
+    assert "not run on the simulator" in output.partition("FAULT")[2]
+    assert "Report: " in output
     assert not (tmp_path / "ran").exists()
 
 
