@@ -13,7 +13,13 @@ from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.impact_periods import ImpactType, Source
-from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
+from console.model.incidents.diagnosis import (
+    MIN_STATED_CONFIDENCE,
+    Diagnosis,
+    DiagnosisSections,
+    Hypothesis,
+    format_confidence,
+)
 from console.model.incidents.incident import Finding, Incident
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
@@ -29,7 +35,7 @@ from .commands import fill_commands, find_component
 from .election_text import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .response_text import MAX_NAMED, describe_response, was_pd_leader
-from .severity import MIN_CERTAIN_CONFIDENCE, evaluate_severity
+from .severity import evaluate_severity
 from .signatures import AMBIGUOUS, Signature, load_signatures
 
 MIN_CAUSE_CONFIDENCE = 0.5  # below this, a hypothesis is more likely wrong than right
@@ -217,7 +223,7 @@ def _write_headline(
     else:
         headline = signature.during.format(**placeholders)
 
-    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN or signature.lookalikes:
+    if confidence >= MIN_STATED_CONFIDENCE or shown_fault == FaultType.UNKNOWN or signature.lookalikes:
         return headline
     if signature.during.startswith("{"):  # a name keeps its case
         return f"Most likely {headline}"

@@ -10,7 +10,7 @@ from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.health.cluster_level import find_lost_majority
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.health.quorum import count_tolerated_losses
-from console.model.incidents.diagnosis import Hypothesis
+from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE, Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.fusion_rules import AFTERMATH_S
@@ -19,7 +19,6 @@ from console.util.formatting import join_words
 
 from .evidence import list_findings
 from .rules import MAX_HYPOTHESES, OUTAGE_FAULTS
-from .severity import MIN_CERTAIN_CONFIDENCE
 from .signatures import load_signatures
 
 
@@ -49,7 +48,7 @@ def lead_with_quorum_loss(
         quorum_loss = Hypothesis(
             FaultType.QUORUM_LOSS,
             role.traits.family,
-            max(best.symptom_confidence, MIN_CERTAIN_CONFIDENCE),  # It is observed, even if its cause is uncertain.
+            max(best.symptom_confidence, MIN_STATED_CONFIDENCE),  # It is observed, even if its cause is uncertain.
             supporting=(f"{len(down)} of {len(voters)} are down", *best.supporting),
             test=load_signatures()[FaultType.QUORUM_LOSS].confirm,
             locations=tuple(dict.fromkeys(map(_name_location, (*failures, incident)))) if failures else (),

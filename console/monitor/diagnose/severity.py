@@ -14,8 +14,6 @@ from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength
 
 from .rules import is_stop_unsettled
 
-MIN_CERTAIN_CONFIDENCE = MIN_STATED_CONFIDENCE  # below this, a headline starts with "Most likely"
-
 
 def evaluate_severity(
     best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster, impact: ImpactSummary, baseline: str
@@ -68,6 +66,6 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
         is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
         if not is_mere_slowness or symptom.has(Trait.SQL):
             return False
-    is_uncertain = best_hypothesis.symptom_confidence < MIN_CERTAIN_CONFIDENCE
+    is_uncertain = best_hypothesis.symptom_confidence < MIN_STATED_CONFIDENCE
     is_unexplained = best_hypothesis.fault == FaultType.UNKNOWN or is_uncertain
     return is_unexplained and is_host_busy(cluster)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -83,6 +83,10 @@ _PLAIN_SERIES = {
     "tikv_raftstore_commit_log_duration_seconds_count": _PlainSeries("commit_n"),
     "tikv_raftstore_request_wait_time_duration_secs_sum": _PlainSeries("wait_s"),
     "tikv_raftstore_request_wait_time_duration_secs_count": _PlainSeries("wait_n"),
+    "tikv_scheduler_too_busy_total": _PlainSeries("busy_writes_n"),
+    "tikv_scheduler_throttle_duration_seconds_sum": _PlainSeries("flow_control_s"),
+    "tikv_scheduler_throttle_duration_seconds_count": _PlainSeries("flow_control_n"),
+    "tikv_txn_command_throttle_time_total": _PlainSeries("quota_delay_us"),
 }
 # These series are unlabeled in older versions. The slow score is labeled since 8.5.0 (docs/facts/tikv.md 3.2).
 _LATER_LABELLED_SERIES = ("tikv_raftstore_slow_score",)
@@ -107,13 +111,25 @@ _INTERNAL_REQUESTS = frozenset(
         "raw_checksum",  # used by backups and the read probes
     }
 )
-# Storage engine results, of which `_FAILED_RESULTS` are client errors. The others are redirects or lock information.
-_RESULT_SERIES = "tikv_storage_engine_async_request_total"
 _FAILED_SERIES = "tikv_grpc_msg_fail_total"
 _MESSAGE_SERIES = "tikv_raftstore_raft_sent_message_total"  # by type and status
-_CONFIG_SERIES = "tikv_config_raftstore"  # by name; `/config` hides the tick settings (docs/facts/tikv.md 2.2)
-_DISK_FULL = "err_disk_full"
-_FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err_server_is_busy", _DISK_FULL})
+# Series in which the value of one label selects the console metrics.
+_SERIES_BY_LABEL: dict[str, tuple[str, Mapping[str, tuple[str, ...]]]] = {
+    # The other results are redirects or lock information.
+    "tikv_storage_engine_async_request_total": (
+        "status",
+        {
+            **dict.fromkeys(("err_timeout", "err_undetermind", "err_other", "err_server_is_busy"), ("errors",)),
+            "err_disk_full": ("errors", "disk_full_errors"),
+        },
+    ),
+    "tikv_coprocessor_request_error": (
+        "reason",
+        {"max_pending_tasks_exceeded": ("read_pool_full_n",), "memory_quota_exceeded": ("read_quota_full_n",)},
+    ),
+    # `/config` hides the tick settings (docs/facts/tikv.md 2.2).
+    "tikv_config_raftstore": ("name", {setting: (setting,) for setting in RAFT_FIGURES}),
+}
 
 _REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of the response: 200 series, nearly all zero
 _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # latency buckets, summed over all request types
@@ -124,10 +140,9 @@ _ALL_SERIES = (
     *_PLAIN_SERIES,
     *_PEER_SERIES,
     _BUCKET_SERIES,
-    _RESULT_SERIES,
     _FAILED_SERIES,
     _MESSAGE_SERIES,
-    _CONFIG_SERIES,
+    *_SERIES_BY_LABEL,
 )
 _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", series) for series in _ALL_SERIES})
 
@@ -221,14 +236,9 @@ def _find_metric_names(series: str, labels: str, metric_count: int) -> tuple[str
     """
     if series.startswith("tikv_grpc_msg_") and _read_label(labels, "type") in _INTERNAL_REQUESTS:
         return ()
-    if series == _RESULT_SERIES:
-        result = _read_label(labels, "status")
-        if result == _DISK_FULL:
-            return ("errors", "disk_full_errors")
-        return ("errors",) if result in _FAILED_RESULTS else ()
-    if series == _CONFIG_SERIES:
-        setting = _read_label(labels, "name")
-        return (setting,) if setting in RAFT_FIGURES else ()
+    if series in _SERIES_BY_LABEL:
+        label, metrics_by_value = _SERIES_BY_LABEL[series]
+        return metrics_by_value.get(_read_label(labels, label), ())
     if series == _FAILED_SERIES:
         return ("errors",)
     if series == _MESSAGE_SERIES:

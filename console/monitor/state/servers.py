@@ -25,7 +25,19 @@ from .client_metrics.fallback_throughput import add_sql_intervals, add_store_int
 from .probes import record_contact
 
 # TiKV exports these counters only after their first event, so a missing counter means zero.
-_EVENT_COUNTERS = frozenset(("pd_failures", "errors", "disk_full_errors"))
+_EVENT_COUNTERS = frozenset(
+    (
+        "pd_failures",
+        "errors",
+        "disk_full_errors",
+        "busy_writes_n",
+        "read_pool_full_n",
+        "read_quota_full_n",
+        "quota_delay_us",
+        "flow_control_s",
+        "flow_control_n",
+    )
+)
 
 
 def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:

@@ -12,7 +12,7 @@ from console.model.incidents.diagnosis import RULES_AUTHOR, Ambiguity
 from console.model.incidents.incident import Incident
 from console.model.view import ComponentDetails
 from console.monitor.diagnose.ambiguity import compare_diagnoses
-from console.monitor.diagnose.llm.ask_schedule import MAX_ASKS, AskSchedule
+from console.monitor.diagnose.llm.ask_schedule import MAX_ASKS, AskSchedule, is_inspected
 from console.monitor.diagnose.llm.bundle import LogTail, build_bundle
 from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.llm.message import Chunk, DiagnosisAnswer, ToolCall
@@ -37,6 +37,13 @@ LOG_TAIL_LINES = 6
 MAX_RECENT_INCIDENTS = 12  # only this many recent incidents are considered
 MAX_LOG_TAILS = 3  # number of component logs included in the bundle
 LOG = logging.getLogger(__name__)
+
+
+def list_candidates(
+    incidents: Sequence[DiagnosedIncident], shown: DiagnosedIncident | None, now: float
+) -> list[DiagnosedIncident]:
+    """Return the incidents that opened at least `SETTLE_S` ago and are allowed to replace the displayed one."""
+    return [each for each in incidents if now - each.incident.opened >= SETTLE_S and can_displace(each, shown)]
 
 
 class DiagnosisPolicy:
@@ -104,7 +111,7 @@ class DiagnosisPolicy:
         if self._auto == "off":
             return []
 
-        candidates = self._list_candidates(recent, now)
+        candidates = list_candidates(recent, self._find_shown_incident(), now)
         new = [each for each in candidates if each.incident.id not in self._seen_ids]
         if self._is_model_answering() and not any(self._should_replace_shown(each) for each in new):
             return []  # they stay new until the model has finished
@@ -120,12 +127,6 @@ class DiagnosisPolicy:
         for diagnosed in recent:
             if diagnosed.incident.id in self._seen_ids:
                 self._diagnoser.revise_answer(diagnosed)
-
-    def _list_candidates(self, recent: Sequence[DiagnosedIncident], now: float) -> list[DiagnosedIncident]:
-        """Return the incidents that opened at least `SETTLE_S` ago and are allowed to replace the displayed one."""
-        shown_incident = self._find_shown_incident()
-        settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
-        return [each for each in settled if can_displace(each, shown_incident)]
 
     def _answer_automatically(self, worst: DiagnosedIncident, *, is_new: bool) -> None:
         if is_new or self._should_replace_shown(worst):
@@ -237,7 +238,7 @@ class DiagnosisPolicy:
         changes = await self._fetch_changes(diagnosed) if self._fetch_changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
         if diagnosed.diagnosis.sql is not None and diagnosed.incident.cause_ended is None:
-            await self._wait_for_inspection(diagnosed.incident.began)
+            await self._wait_for_inspection(diagnosed)
         bundle = build_bundle(
             diagnosed.incident,
             self._pipeline.cluster,
@@ -260,11 +261,10 @@ class DiagnosisPolicy:
         if tool_calls:
             await self._save(save_tool_calls, diagnosed.incident.id, tool_calls)
 
-    async def _wait_for_inspection(self, began: float) -> None:
+    async def _wait_for_inspection(self, diagnosed: DiagnosedIncident) -> None:
         """Give a new SQL incident's first inspection time to finish, if the user has asked before that."""
         for _ in range(round(MAX_INSPECTION_WAIT_S / SETTLE_S)):
-            sql = self._pipeline.cluster.sql
-            if sql.login_problem or (sql.inspection is not None and sql.inspection.t >= began):
+            if is_inspected(diagnosed, self._pipeline.cluster):
                 return
             await asyncio.sleep(SETTLE_S)
 

@@ -93,4 +93,4 @@ class ModelTools:
         details = await self.fetch_details(component)
         if details.error:
             return clean_line(details.error, 300)
-        return "\n".join(clean_line(line, 200) for line in details.log[-line_count:]) or "its log is empty"
+        return "\n".join(clean_line(line, 200) for line in reversed(details.log[-line_count:])) or "its log is empty"

@@ -20,7 +20,7 @@ from console.monitor.diagnose.llm.observed_tools import run_observed_tool
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.monitor.observe.record import FlightRecord
 from console.reports.incident_report import replay_observations
-from console.session.diagnosis.diagnosis_policy import SETTLE_S
+from console.session.diagnosis.diagnosis_policy import list_candidates
 
 CHECK_PERIOD_S = 0.25
 FENCE_LENGTH = 16
@@ -47,25 +47,26 @@ async def ask_about_record(record: FlightRecord, client: ModelClient, *, blind: 
     schedules = defaultdict[str, AskSchedule](AskSchedule)
     asks = []
     checked_at = 0.0
+    shown_id = ""
     for t in replay_observations(record, pipeline):
         if t - checked_at < CHECK_PERIOD_S:
             continue
         checked_at = t
         history.add(pipeline.cluster, is_healthy=all(each.incident.ended is not None for each in pipeline.diagnosed))
-        worst = _find_worst(pipeline)
-        if worst is not None and (schedule := schedules[worst.incident.id]).is_due(worst, pipeline.cluster):
+        if (worst := _find_worst(pipeline, shown_id)) is None:
+            continue
+        shown_id = worst.incident.id
+        if (schedule := schedules[shown_id]).is_due(worst, pipeline.cluster):
             schedule.note_ask(worst, pipeline.cluster)
             asks.append(await _ask(client, worst, pipeline, history))
             schedule.answer = asks[-1].answer
     return asks
 
 
-def _find_worst(pipeline: DiagnosisPipeline) -> DiagnosedIncident | None:
-    now = pipeline.cluster.t
-    incidents = [
-        each for each in pipeline.diagnosed if each.incident.ended is None and now - each.incident.opened >= SETTLE_S
-    ]
-    return max(reversed(incidents), key=rank_incident, default=None)
+def _find_worst(pipeline: DiagnosisPipeline, shown_id: str) -> DiagnosedIncident | None:
+    shown = next((each for each in pipeline.diagnosed if each.incident.id == shown_id), None)
+    candidates = list_candidates(pipeline.diagnosed, shown, pipeline.cluster.t)
+    return max((each for each in reversed(candidates) if each.incident.ended is None), key=rank_incident, default=None)
 
 
 async def _ask(

@@ -13,7 +13,7 @@ import msgspec
 
 from console.monitor.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.monitor.diagnose.llm.message import DiagnosisError, TokenUsage
-from console.monitor.diagnose.llm.model_client import DEFAULT_TOOL_CALLS, ModelClient, ModelSettings
+from console.monitor.diagnose.llm.model_client import DEFAULT_TOOL_CALLS, ModelClient, ModelSettings, measure_request
 from console.util.input import caps, text_file
 
 NAME_LENGTH = 12
@@ -58,10 +58,9 @@ class FileModel(ModelClient):
 
     async def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str]:
         text = await asyncio.to_thread(self._exchange, wire_request)
-        counted = [wire_request.get(name, "") for name in ("system", "messages", "tools", "output_config")]
         usage = {
-            "input_tokens": _estimate_tokens(json.dumps(counted, ensure_ascii=False)),
-            "output_tokens": _estimate_tokens(text),
+            "input_tokens": round(measure_request(wire_request) / CHARS_PER_TOKEN),
+            "output_tokens": round(measure_size(text) / CHARS_PER_TOKEN),
         }
         for event in _build_events(text):
             yield json.dumps({**event, "usage": usage})
@@ -79,10 +78,6 @@ class FileModel(ModelClient):
             raise DiagnosisError(f"{answer}: {error}") from error
         self.unanswered.add(name)
         raise DiagnosisError(f"{answer.name} is missing")
-
-
-def _estimate_tokens(text: str) -> int:
-    return round(measure_size(text) / CHARS_PER_TOKEN)
 
 
 def _build_events(text: str) -> Iterator[dict[str, Any]]:

@@ -54,6 +54,15 @@ tikv_storage_engine_async_request_total{type="write",status="err_disk_full"} 3
     assert reduce_metrics(page) == {"grpc_n": 40.0, "errors": 5.0, "disk_full_errors": 3.0}
 
 
+def test_busy_rejections_are_counted_by_reason() -> None:
+    page = """tikv_coprocessor_request_error{reason="meet_lock"} 90
+tikv_coprocessor_request_error{reason="memory_quota_exceeded"} 7
+tikv_scheduler_too_busy_total{type="commit"} 1
+tikv_scheduler_too_busy_total{type="prewrite"} 2
+"""
+    assert reduce_metrics(page) == {"read_quota_full_n": 7.0, "busy_writes_n": 3.0}
+
+
 def test_the_slow_score_of_versions_before_8_5_has_no_label() -> None:
     """Only the slow score may lack its label. If it has one, only type="raft" counts."""
     assert reduce_metrics("tikv_raftstore_slow_score 64\ntikv_raftstore_region_count 3") == {"slow_score": 64.0}

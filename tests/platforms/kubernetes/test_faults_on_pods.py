@@ -17,9 +17,9 @@ from console.faults import apply
 from console.faults.other_users.foreign_faults import check_lab
 from console.faults.platform import get_platform
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.evidence import gather_evidence
-from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.monitor.observe.record import read_record
 from console.monitor.observe.record_truth import list_injections
 from console.session.live import Session
@@ -144,7 +144,7 @@ async def test_partitioned_pod_is_unreachable(session: Session) -> None:
     # Nor can the API server's proxy rule out a pause.
     assert await session.wait_until(lambda: session.diagnosed[-1].diagnosis.fault == "partition", TIMEOUT_S)
     diagnosis = session.diagnosed[-1].diagnosis
-    assert diagnosis.confidence < MIN_CERTAIN_CONFIDENCE
+    assert diagnosis.confidence < MIN_STATED_CONFIDENCE
     assert diagnosis.narrative.startswith("tikv1 has not responded")
     assert "It may be a network partition or a paused process." in diagnosis.narrative
 

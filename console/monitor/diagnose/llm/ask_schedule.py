@@ -54,7 +54,7 @@ class AskSchedule:
             self._changed_at = cluster.t
         is_quiet = cluster.t - self._changed_at >= QUIET_S
         if not self.ask_count:
-            awaits_inspection = diagnosed.diagnosis.sql is not None and not _is_inspected(diagnosed, cluster)
+            awaits_inspection = diagnosed.diagnosis.sql is not None and not is_inspected(diagnosed, cluster)
             is_overdue = cluster.t - incident.opened >= MAX_FIRST_WAIT_S
             return bool(incident.facts) or (is_quiet and not awaits_inspection) or is_overdue
 
@@ -69,7 +69,7 @@ class AskSchedule:
         return has_reason and cluster.t - self._asked_at >= RETRY_DELAYS_S[self.ask_count - 1]
 
 
-def _is_inspected(diagnosed: DiagnosedIncident, cluster: Cluster) -> bool:
+def is_inspected(diagnosed: DiagnosedIncident, cluster: Cluster) -> bool:
     """Return whether the incident has had its SQL inspection, or cannot get one."""
     inspection = cluster.sql.inspection
     return bool(cluster.sql.login_problem) or (inspection is not None and inspection.t >= diagnosed.incident.began)
@@ -80,4 +80,4 @@ def _summarize_evidence(diagnosed: DiagnosedIncident, cluster: Cluster) -> Hasha
     findings = (each for each in diagnosed.incident.findings if each.is_strong and not each.is_aftermath)
     symptoms = frozenset((each.symptom, each.component, each.times > 1) for each in findings)
     sql = diagnosed.diagnosis.sql
-    return symptoms, diagnosed.diagnosis.cause, sql and (sql.blocker, _is_inspected(diagnosed, cluster))
+    return symptoms, diagnosed.diagnosis.cause, sql and (sql.blocker, is_inspected(diagnosed, cluster))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from secrets import token_hex
 
 from console.model.clients.impact_summary import NO_MEASUREMENT, ImpactSummary
@@ -35,11 +35,13 @@ from .servers import describe_server, format_baseline
 TOKEN_BUDGET = 2600  # for all evidence of one incident
 CHARS_PER_TOKEN = 3.3  # measured average for this kind of text (docs/facts/diagnosis.md 2.1)
 FRAME_LENGTH = 400  # characters reserved for the fence and its explanation
+CUT_MARK = "(cut: budget)"
 MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "tikv", *(layer.value for layer in Layer))
 MAX_SERVERS = 12  # the suspects come first
 MAX_NAMES_SHARE = 0.2  # fraction of the budget for the list of component names
+_EVIDENCE_ID = re.compile(r"^\[(E\d+)\]", re.MULTILINE)
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
 _BRACKETS_TO_QUOTES = str.maketrans("<>", "‹›")  # so that no text can open or close a tag
@@ -66,6 +68,20 @@ class Bundle:
         """Estimated number of tokens."""
         return int(measure_size(self.text) / CHARS_PER_TOKEN)
 
+    def shorten(self, tokens: int) -> Bundle:
+        """Return the bundle without the last lines of evidence that exceed a budget. The other IDs do not change."""
+        evidence, _, names = self.text.rpartition("\n")
+        room = int(tokens * CHARS_PER_TOKEN) - FRAME_LENGTH - measure_size(names)
+        return replace(self, text=f"{cut_lines(evidence, room)}\n{names}")
+
+
+def cut_lines(text: str, size: int) -> str:
+    """Return the first lines that fit in `size` bytes, or else the start of the first line, and mark the cut."""
+    if measure_size(text) <= size:
+        return text
+    start = text.encode()[: max(0, size - len(CUT_MARK) - 1)].decode(errors="ignore")
+    return f"{start.rpartition('\n')[0] or start}\n{CUT_MARK}"
+
 
 def measure_size(text: str) -> int:
     """Return the size that a text counts toward the budget, in UTF-8 bytes."""
@@ -89,11 +105,12 @@ def build_bundle(
         history: Without it, the servers' metrics have no baseline.
     """
     began = incident.began
+    history = history or ClusterHistory()
     suspects = gather_suspects(incident, cluster)
     lines = _Lines()
     _add_timeline(lines, incident, cluster)
     lines.add_section("NOT MEASURED", list(describe_gaps(suspects, cluster, began)))
-    lines.add_section("DERIVED OBSERVATIONS", list(describe_clues(incident, suspects, cluster)))
+    lines.add_section("DERIVED OBSERVATIONS", list(describe_clues(incident, suspects, cluster, history)))
     sentences = list_impact_sentences(impact, is_open=incident.ended is None) if list_affected(impact) else ()
     lines.add_section("SQL APPS (users or databases; their names are anybody's)", [*sentences, *describe_apps(cluster)])
     _add_load(lines, cluster, began, impact)
@@ -101,9 +118,10 @@ def build_bundle(
     if (inspection := cluster.sql.inspection) and inspection.t >= began:
         title = f"SQL INSPECTION at {inspection.t - began:+.1f} (first rows of each query)"
         lines.add_section(title, list(describe_inspection(inspection)))
-    _add_servers(lines, incident, cluster, history or ClusterHistory())
+    _add_servers(lines, incident, cluster, history)
     _add_regions(lines, cluster)
-    _add_election_settings(lines, cluster)
+    if incident.components:
+        _add_election_settings(lines, cluster)
     lines.add_section("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)", changes)
     lines.add_section("EARLIER INCIDENTS LIKE IT (the same may look the same and be another)", earlier_tickets)
     _add_logs(lines, logs)
@@ -112,8 +130,8 @@ def build_bundle(
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
     known_components = map_components(incident, cluster)
     names_text = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
-    evidence_text, kept_ids = lines.join_lines(budget - measure_size(f"\n{names_text}"))
-    return Bundle(f"{evidence_text}\n{names_text}", kept_ids, known_components)
+    evidence_text = cut_lines("\n".join(lines.texts), budget - measure_size(f"\n{names_text}"))
+    return Bundle(f"{evidence_text}\n{names_text}", tuple(_EVIDENCE_ID.findall(evidence_text)), known_components)
 
 
 def map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
@@ -152,15 +170,14 @@ class _Lines:
 
     def __init__(self) -> None:
         self._evidence_count = 0
-        self._lines: list[tuple[str | None, str]] = []  # (evidence ID or None for a heading, text)
+        self.texts: list[str] = []
 
     def add_heading(self, title: str) -> None:
-        self._lines.append((None, title.translate(_BRACKETS_TO_QUOTES)))
+        self.texts.append(title.translate(_BRACKETS_TO_QUOTES))
 
     def add_evidence(self, text: str) -> None:
         self._evidence_count += 1
-        evidence_id = f"E{self._evidence_count}"
-        self._lines.append((evidence_id, f"[{evidence_id}] {clean_line(text, 300).translate(_BRACKETS_TO_QUOTES)}"))
+        self.texts.append(f"[E{self._evidence_count}] {clean_line(text, 300).translate(_BRACKETS_TO_QUOTES)}")
 
     def add_section(self, title: str, texts: Sequence[str]) -> None:
         """Add a heading and its evidence, unless there is none."""
@@ -168,21 +185,6 @@ class _Lines:
             self.add_heading(title)
         for text in texts:
             self.add_evidence(text)
-
-    def join_lines(self, limit: int) -> tuple[str, tuple[str, ...]]:
-        """Join as many lines as fit in `limit` bytes. Return the text and the evidence IDs that it contains."""
-        kept_lines = []
-        kept_ids = []
-        size = 0
-        for evidence_id, line in self._lines:
-            size += measure_size(line) + 1
-            if size > limit:
-                kept_lines.append("(cut: budget)")
-                break
-            kept_lines.append(line)
-            if evidence_id is not None:
-                kept_ids.append(evidence_id)
-        return "\n".join(kept_lines), tuple(kept_ids)
 
 
 def _add_timeline(lines: _Lines, incident: Incident, cluster: Cluster) -> None:
@@ -226,7 +228,7 @@ def _add_servers(lines: _Lines, incident: Incident, cluster: Cluster, history: C
     shown = set(
         sorted(names, key=lambda name: (name not in incident.components, name not in with_findings))[:MAX_SERVERS]
     )
-    lines.add_heading("SERVERS (key metrics, and any that have doubled or halved)")
+    lines.add_heading("SERVERS (changed means doubled or halved)")
     for name in filter(shown.__contains__, names):
         for line in describe_server(name, cluster, history, incident.began):
             lines.add_evidence(line)
@@ -264,10 +266,13 @@ def _add_load(lines: _Lines, cluster: Cluster, began: float, impact: ImpactSumma
 
 def _add_regions(lines: _Lines, cluster: Cluster) -> None:
     lines.add_heading("REGIONS")
-    counts = ", ".join(f"{k} {v}" for k, v in sorted(cluster.regions.counts.items())) or "no check answered"
+    counts = ", ".join(f"{k} {v}" for k, v in sorted(cluster.regions.counts.items()) if v)
+    counts = counts or ("no unhealthy peers" if cluster.regions.counts else "no check answered")
     total = "unknown" if cluster.regions.total is None else cluster.regions.total
     lines.add_evidence(f"total {total}; {counts}")
     if cluster.schedulers:
-        lines.add_evidence(f"PD schedulers: {', '.join(cluster.schedulers[:12])}")
+        lines.add_evidence(
+            f"PD schedulers: {', '.join(each.removesuffix('-scheduler') for each in cluster.schedulers[:12])}"
+        )
     if cluster.operators:
         lines.add_evidence(f"PD operators running: {len(cluster.operators)}; first: {cluster.operators[0][:120]}")

@@ -14,8 +14,12 @@ from console.model.sql.sql_evidence import InspectionTopic
 from console.monitor.detect.symptoms import SYMPTOMS, Signal
 from console.monitor.diagnose.evidence import Evidence, gather_evidence, list_candidates
 from console.monitor.diagnose.rules import MAX_JOINT_COMPONENTS
+from console.monitor.diagnose.signatures import Clue
 from console.monitor.diagnose.sql.hops import check_hops
 
+from .history import ClusterHistory
+
+_STATE_CLUES = (Clue.RUNNING, Clue.ALIVE_BUT_REFUSED)  # The SERVERS section has the exact state, such as paused.
 # The signals whose absence the model cannot infer, with the roles that can have them.
 _SIGNALS = {
     Signal.ENGINE: ("process state, exits and limits", (Role.STORE, Role.PD, Role.TIDB)),
@@ -31,10 +35,12 @@ def gather_suspects(incident: Incident, cluster: Cluster) -> list[Evidence]:
     return [gather_evidence(incident, cluster, name, blind=False) for name in names]
 
 
-def describe_clues(incident: Incident, suspects: Sequence[Evidence], cluster: Cluster) -> Iterator[str]:
+def describe_clues(
+    incident: Incident, suspects: Sequence[Evidence], cluster: Cluster, history: ClusterHistory
+) -> Iterator[str]:
     """Yield the clues that the rules derive from the findings, and their test of each SQL hop."""
     for evidence in suspects:
-        lines = [line for clue, line in evidence.clues.items() if clue not in SYMPTOMS]
+        lines = [line for clue, line in evidence.clues.items() if clue not in (*SYMPTOMS, *_STATE_CLUES)]
         lines = [line for line in lines if not any(line.endswith(each.text) for each in incident.findings)]
         is_known = evidence.component in cluster.probes or evidence.component in cluster.instances
         if (is_known or evidence.component == incident.component) and any([*lines, evidence.impact_mismatch]):
@@ -42,7 +48,9 @@ def describe_clues(incident: Incident, suspects: Sequence[Evidence], cluster: Cl
     if has_tidb(cluster) and (hops := check_hops(cluster, cluster.sql.measure_rates(cluster.t))):
         yield "SQL path: " + "; ".join(hop.clause for hop in hops.values())
     if is_host_busy(cluster):
-        yield "the console's host is short of CPU, which also delays any servers on it"
+        was_busy = history.find_baseline(incident.began, lambda each: {"busy": is_host_busy(each)}).get("busy")
+        since = ", as it was before the incident" if was_busy else ", which also delays any servers on it"
+        yield f"the console's host is short of CPU{since}"
 
 
 def describe_gaps(suspects: Sequence[Evidence], cluster: Cluster, began: float) -> Iterator[str]:
@@ -58,6 +66,8 @@ def describe_gaps(suspects: Sequence[Evidence], cluster: Cluster, began: float) 
                 lacking[subject].append(evidence.component)
     for subject, names in lacking.items():
         yield f"no {subject} for {format_names(names)}"
+    if old := [name for name, store in cluster.stores.items() if store.metrics and store.metrics.at < began]:
+        yield f"no metrics of {format_names(old)} since the incident began"
     if not cluster.instances:
         yield "no platform access, so the memory, network traffic and logs of the servers are unknown"
     if cluster.reads.find_present_round(cluster.t) is None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import importlib
+import json
 import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
@@ -25,7 +26,7 @@ from console.util.input import caps
 from console.util.secrets import register_credentials, register_environment_secrets, register_secret
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
-from .bundle import CHARS_PER_TOKEN, Bundle, measure_size
+from .bundle import CHARS_PER_TOKEN, Bundle, cut_lines, measure_size
 from .message import (
     Chunk,
     DiagnosisAnswer,
@@ -58,6 +59,11 @@ MAX_LOCAL_ANSWER_S = 600.0
 MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
 DEFAULT_TOOL_CALLS = 3
+MAX_REQUEST_TOKENS = 5900  # an investigation's last request, with the default number of tool calls
+INVESTIGATION_EVIDENCE_TOKENS = 1400  # The sections that this cuts are those that the tools can read.
+RECAP_LENGTH = 300  # of the first answer, in an investigation
+TOOL_CALL_SIZE = 380  # bytes around each tool result: the call and the fence
+MIN_TOOL_RESULT_SIZE = 500
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
 # USD per million (input, output) tokens. For cost estimates. A tier alias selects its last entry.
@@ -257,7 +263,8 @@ class ModelClient:
         answer = parse_answer(text, bundle)
         if look is not None and self.settings.looks and answer.diagnosis.confident_cause is None:
             yield Investigation(answer.diagnosis)
-            request = self._build_investigation(request, answer)
+            request = self._build_investigation(bundle.shorten(INVESTIGATION_EVIDENCE_TOKENS), faults, answer)
+            look = _limit_results(look, request, self.settings.looks)
             try:
                 async for progress in self.stream_conversation(request, bundle.fence, subject, look, usage):
                     if isinstance(progress, Message):
@@ -270,10 +277,13 @@ class ModelClient:
             answer = _add_note(answer, f"sent without {' and '.join(self._omitted_fields)}, which the server rejects")
         yield answer
 
-    def _build_investigation(self, request: Mapping[str, Any], first: DiagnosisAnswer) -> dict[str, Any]:
+    def _build_investigation(
+        self, bundle: Bundle, faults: Mapping[str, Fault], first: DiagnosisAnswer
+    ) -> dict[str, Any]:
         """Continue the conversation with tools. Thinking is on, because Haiku may otherwise skip tool calls."""
+        request = self.build_request(bundle, faults)
         turns = [
-            {"role": "assistant", "content": f"{first.diagnosis.summary}. {first.diagnosis.narrative}"},
+            {"role": "assistant", "content": f"{first.diagnosis.summary}. {first.diagnosis.narrative}"[:RECAP_LENGTH]},
             {"role": "user", "content": INVESTIGATION_PROMPT.format(count=self.settings.looks)},
         ]
         return _omit_fields(request, ("thinking",)) | {
@@ -427,6 +437,26 @@ class ModelClient:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await http.aclose()
+
+
+def measure_request(request: Mapping[str, Any]) -> int:
+    """Return the bytes of a request that count as input tokens."""
+    counted = [request.get(name, "") for name in ("system", "messages", "tools", "output_config")]
+    return measure_size(json.dumps(counted, ensure_ascii=False))
+
+
+def _limit_results(look: Looker, request: Mapping[str, Any], call_count: int) -> Looker:
+    """Share the rest of `MAX_REQUEST_TOKENS` among the tool results. What one does not use is left for the others."""
+    room = int(MAX_REQUEST_TOKENS * CHARS_PER_TOKEN) - measure_request(request) - call_count * TOOL_CALL_SIZE
+
+    async def look_within_room(name: str, arguments: Mapping[str, Any]) -> str:
+        nonlocal room, call_count
+        result = cut_lines(await look(name, arguments), max(MIN_TOOL_RESULT_SIZE, room // call_count))
+        room -= measure_size(result)
+        call_count -= 1
+        return result
+
+    return look_within_room
 
 
 def _omit_fields(payload: Mapping[str, Any], names: tuple[str, ...]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from console.model.incidents.incident import Incident
 from console.model.sql.sql_evidence import InspectionTopic
 from console.util.safe_output import clean_line
 
-from .bundle import map_components
+from .bundle import cut_lines, map_components
 from .history import ClusterHistory
 from .request_path import describe_inspection
 from .servers import describe_metric_series
@@ -42,5 +42,4 @@ def run_observed_tool(
 
 
 def _join_lines(lines: Iterable[str]) -> str:
-    text = "\n".join(clean_line(line, MAX_LINE_LENGTH) for line in lines)
-    return text if len(text) <= MAX_RESULT_LENGTH else f"{text[:MAX_RESULT_LENGTH].rpartition('\n')[0]}\n(cut)"
+    return cut_lines("\n".join(clean_line(line, MAX_LINE_LENGTH) for line in lines), MAX_RESULT_LENGTH)

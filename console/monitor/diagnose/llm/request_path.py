@@ -14,9 +14,10 @@ from console.model.sql.error_codes import describe_code, describe_error_codes, s
 from console.model.sql.sql_evidence import InspectionTopic, RunningStatements, SqlInspection, SqlMetric, SqlRates
 from console.monitor.impact.sql_text import describe_database_time, find_waits
 
-from .servers import format_baseline
+from .servers import format_baseline, format_number
 
 MAX_ROWS = 3  # per list, so that SQL evidence leaves room for the rest of the bundle
+RECENT_DDL_S = 180
 _RATE_LABELS = {
     SqlMetric.STATEMENTS: "statements/s",
     SqlMetric.ERRORS: "errors/s",
@@ -65,10 +66,13 @@ def describe_request_path(cluster: Cluster, began: float) -> Iterator[str]:
         baseline = {} if usual is None else group_sql_metrics(usual)
         for topic, metrics in group_sql_metrics(rates).items():
             usual_values = baseline.get(topic, {})
+            zeros = [label for label, value in metrics.items() if not round(value + usual_values.get(label, 0.0), 1)]
             values = [
-                f"{label} {value:.1f}{format_baseline(usual_values.get(label, 0.0) if baseline else None)}"
+                f"{label} {format_number(value)}{format_baseline(usual_values.get(label, 0.0) if baseline else None)}"
                 for label, value in metrics.items()
+                if label not in zeros
             ]
+            values += [f"about zero: {', '.join(zeros)}"] if zeros else []
             if values:
                 yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
         if rates.database_time >= 1:
@@ -134,21 +138,32 @@ def _describe_sql_probes(cluster: Cluster) -> Iterator[str]:
 def describe_inspection(
     inspection: SqlInspection, topics: Collection[InspectionTopic] = tuple(InspectionTopic), max_rows: int = MAX_ROWS
 ) -> Iterator[str]:
-    """Describe the first `max_rows` results for each of these topics that was inspected."""
+    """Describe the first `max_rows` results for each of these topics that was inspected.
+
+    By default, only the first of the harmless transactions and of the old DDL jobs is listed.
+    """
     if inspection.problem:
         yield f"incomplete: {inspection.problem}"
+    jobs = inspection.ddl_jobs[:max_rows]
+    statements = inspection.statements[:max_rows]
     lines_by_topic = {
         InspectionTopic.LOCKS: [
             f"transaction in session {each.session} (user {each.user}): open {each.age_s}s, {each.state}, "
             f"blocks {each.waiters} statements{f' on {each.table}' if each.table else ''}"
-            for each in inspection.transactions[:max_rows]
+            for index, each in enumerate(inspection.transactions[:max_rows])
+            if each.waiters or not index or max_rows > MAX_ROWS
         ],
         InspectionTopic.DDL: [
             f"DDL job, {job.age_s}s old: {job.type} on {job.target}, {job.state}"
-            for job in inspection.ddl_jobs[:max_rows]
+            for index, job in enumerate(jobs)
+            if job.age_s < RECENT_DDL_S or job.state != "synced" or not index or max_rows > MAX_ROWS
         ],
         InspectionTopic.STATEMENTS: [
-            line for each in inspection.statements[:max_rows] for line in _describe_statement(each)
+            line
+            for index, each in enumerate(statements)
+            for line in _describe_statement(
+                each, is_repeat=any(each.text == other.text for other in statements[:index])
+            )
         ],
     }
     for topic, lines in lines_by_topic.items():
@@ -157,8 +172,12 @@ def describe_inspection(
             yield from [f"found no {topic}"] if is_empty else lines
 
 
-def _describe_statement(group: RunningStatements) -> Iterator[str]:
-    yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {group.text or 'has never finished'}"
+def _describe_statement(group: RunningStatements, *, is_repeat: bool) -> Iterator[str]:
+    """TiDB keeps one history for all users of a statement, so it is given only once."""
+    text = group.text.replace("`", "") or "a statement that has never finished, so TiDB has no text for it"
+    yield f"{group.count} running (user {group.user}), oldest {group.age_s}s: {text}"
+    if is_repeat:
+        return
     if (history := group.history) is not None:
         current = "" if history.current_per_s is None else f", now {history.current_per_s:g}/s"
         newest = "" if group.plans else f"newest plan {history.plan_s}s ago, "

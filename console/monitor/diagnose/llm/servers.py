@@ -5,11 +5,12 @@ A store's metrics are taken as the rules get them, so a newly scraped count or t
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster, EngineEvent, StoreMetrics
 from console.model.component import Role
 from console.model.health.component_health import is_waiting_for_scrape
 from console.model.observation import Reach
@@ -21,17 +22,20 @@ from .history import ClusterHistory
 ROLE_NAMES = {Role.STORE: "store", Role.PD: "PD member", Role.TIDB: "TiDB server"}
 LARGE_CHANGE = 2.0  # ratio to the baseline
 MIN_CHANGE = 1.0  # in the measurement's own unit, which is chosen so that less does not matter
-MAX_CHANGES = 7  # per server
+MAX_CHANGES = 5  # per server
 MAX_PROBE_RUNS = 8
-MAX_EXITS = 4
+MAX_PROCESS_EVENTS = 6
 MAX_PROBE_AGE_S = 2.0
 MAX_METRICS_AGE_S = 8.0
 MIN_THROTTLED_PCT = 5.0
-SERIES_POINTS = 5
+SERIES_POINTS = 4
 KIB = 1024
 MIB = KIB * KIB
 CPU = "CPU % of a core"
-_KEY_MEASUREMENTS = ("probe ms", CPU, "requests/s", "requests ms", "log appends ms", "statements/s", "in flight")
+_KEY_MEASUREMENTS = (CPU, "requests/s", "requests ms", "log appends ms", "statements/s", "in flight")
+# Healthy servers vary by more than `MIN_CHANGE` in these units.
+_MIN_CHANGE_BY_UNIT = {" ms": 5.0, " KiB/s": 100.0, " MiB": 100.0, CPU: 10.0}
+_PROCESS_EVENTS = {"die": "exited", "start": "started", "pause": "paused", "unpause": "resumed"}
 _STORE_LABELS = {
     "grpc": "requests",
     "append": "log appends",
@@ -40,7 +44,12 @@ _STORE_LABELS = {
     "probe": "disk checks",
     "net": "network checks",
     "unreachable": "failed Raft messages",
+    "busy_writes": "writes rejected as busy",
+    "read_pool_full": "reads rejected by a full read pool",
+    "read_quota_full": "reads rejected by the memory quota",
+    "flow_control": "write flow control delays",
 }
+_BATCHED_COUNTS = ("commit_n", "wait_n")  # TiKV updates these less often than they are scraped, so they have no rate.
 _STORE_FAILURES = ("errors", "disk_full_errors", "pd_failures", "unreachable")
 _SQL_RATES = {SqlMetric.STATEMENTS: "statements/s", SqlMetric.ERRORS: "errors/s"}
 
@@ -58,21 +67,22 @@ def name_role(cluster: Cluster, name: str) -> str:
     return f"{ROLE_NAMES.get(find_role(cluster, name), 'client')} {name}"
 
 
-def measure_server(name: str, cluster: Cluster) -> dict[str, float]:
-    """Return everything that is measured about a server, by a label that includes the unit."""
+def measure_server(name: str, cluster: Cluster, since: float = -math.inf) -> dict[str, float]:
+    """Return everything that has been measured about a server after `since`, by a label that includes the unit."""
     port = cluster.get_port_probe(name)
     values: dict[str, float | None] = {"probe ms": port.rtt_ms if port.reach is Reach.OK else None}
     if cluster.is_path_measured(name):
         values["TCP round trip ms"] = cluster.get_path_probe(name).path_ms
-    if (server := cluster.sql_servers.get(name)) and server.metrics and _is_current(server.metrics, name, cluster):
+    server = cluster.sql_servers.get(name)
+    if server and server.metrics and server.metrics.at >= since and _is_current(server.metrics, name, cluster):
         values |= _measure_sql_server(server.metrics)
     if store := cluster.stores.get(name):
-        if store.metrics and _is_current(store.metrics, name, cluster):
+        if store.metrics and store.metrics.at >= since and _is_current(store.metrics, name, cluster):
             values |= _measure_store(store.metrics, cluster)
         if store.pd:
             values |= {"leaders": store.pd.leaders, "slow score in PD": store.pd.slow_score}
     instance = cluster.instances.get(name)
-    if instance and instance.stats and instance.state == "running":
+    if instance and instance.stats and instance.stats.at >= since and instance.state == "running":
         stats = instance.stats
         rates = {"sent KiB/s": stats.tx_rate, "received KiB/s": stats.rx_rate, "disk writes KiB/s": stats.written_rate}
         values |= {label: rate / KIB for label, rate in rates.items() if rate is not None}
@@ -98,7 +108,9 @@ def _measure_store(metrics: StoreMetrics, cluster: Cluster) -> dict[str, float |
         label = _STORE_LABELS.get(timer, timer.replace("_", " ")) + (f" to {peers.get(peer, peer)}" if slash else "")
         if metric == "cpu_s":
             values[CPU] = 100 * rate
-        elif metric.endswith("_n") or metric in _STORE_FAILURES:
+        elif metric == "quota_delay_us":
+            values["write quota delay ms/s"] = rate / 1000
+        elif (metric.endswith("_n") and metric not in _BATCHED_COUNTS) or metric in _STORE_FAILURES:
             values[f"{label}/s"] = rate
         if metric.endswith("_n") and rate and (seconds := metrics.rates.get(f"{timer}_s{slash}{peer}")) is not None:
             values[f"{label} ms"] = 1000 * seconds / rate
@@ -115,24 +127,32 @@ def _is_current(metrics: StoreMetrics, name: str, cluster: Cluster) -> bool:
 
 def describe_server(name: str, cluster: Cluster, history: ClusterHistory, began: float) -> Iterator[str]:
     """Yield the lines about one server. Times are relative to `began`."""
-    states = "; ".join(_list_states(name, cluster, history, began))
-    yield f"{name_role(cluster, name)}: {states}"
-    now = measure_server(name, cluster)
+    yield f"{name_role(cluster, name)}: {'; '.join(_list_states(name, cluster, history, began))}"
+    now = measure_server(name, cluster, since=began)
     baseline = history.find_baseline(began, partial(measure_server, name))
-    changes = {label: ratio for label in now.keys() & baseline if (ratio := _rate_change(now[label], baseline[label]))}
-    changed = sorted(changes, key=lambda label: (-changes[label], label))[:MAX_CHANGES]
-    labels = dict.fromkeys([*changed, *(label for label in _KEY_MEASUREMENTS if label in now)])
-    if labels:
-        values = (f"{label} {format_number(now[label])}{format_baseline(baseline.get(label))}" for label in labels)
-        yield f"  {'; '.join(values)}"
+    changed = _list_changed(now, baseline)[:MAX_CHANGES]
+    key_labels = [] if name in cluster.members else [label for label in _KEY_MEASUREMENTS if label in now]
+    for labels in (changed, [label for label in key_labels if label not in changed]):
+        values = [f"{label} {format_number(now[label])}{format_baseline(baseline.get(label))}" for label in labels]
+        if values:
+            yield f"  {'changed: ' if labels is changed else ''}{'; '.join(values)}"
     if sequence := _describe_probe_sequence(name, history.list_since(began), began):
         yield f"  probe results over time: {sequence}"
 
 
-def _rate_change(value: float, usual: float) -> float:
-    """Return the ratio of a large rise or fall, or 0 for any other."""
-    low, high = sorted((value, usual))
-    return high / max(low, MIN_CHANGE) if high >= LARGE_CHANGE * low and high - low >= MIN_CHANGE else 0.0
+def _list_changed(now: Mapping[str, float], baseline: Mapping[str, float]) -> list[str]:
+    """Return the labels of the measurements that have doubled or halved, the largest change first.
+
+    A store exports some counters only after their first event, so a rate that its earlier scrapes lack was zero.
+    """
+    ratios = {}
+    for label, value in now.items():
+        usual = baseline.get(label, 0.0 if "requests/s" in baseline and label.endswith("/s") else value)
+        noise = next((each for unit, each in _MIN_CHANGE_BY_UNIT.items() if label.endswith(unit)), MIN_CHANGE)
+        low, high = sorted((value, usual))
+        if high >= LARGE_CHANGE * low and high - low >= noise:
+            ratios[label] = high / max(low, noise)
+    return sorted(ratios, key=lambda label: (-ratios[label], label))
 
 
 def _list_states(name: str, cluster: Cluster, history: ClusterHistory, began: float) -> Iterator[str]:
@@ -140,9 +160,9 @@ def _list_states(name: str, cluster: Cluster, history: ClusterHistory, began: fl
     if instance is not None:
         has_code = instance.exit_code is not None and instance.state == "exited"
         yield f"process {instance.state}" + (f" with code {instance.exit_code}" if has_code else "")
-        exits = [each for each in cluster.events if each.service == name and each.action == "die"][-MAX_EXITS:]
-        if exits:
-            yield "exited at " + ", ".join(f"{each.t - began:+.1f} (code {each.exit_code})" for each in exits)
+        events = [each for each in cluster.events if each.service == name and each.action in _PROCESS_EVENTS]
+        if events:
+            yield ", ".join(_describe_event(each, began) for each in events[-MAX_PROCESS_EVENTS:])
         if instance.state == "running" and instance.stats and (instance.stats.throttled_pct or 0) >= MIN_THROTTLED_PCT:
             yield "held back by its CPU quota"
     if find_role(cluster, name) in ROLE_NAMES:
@@ -161,13 +181,18 @@ def _list_states(name: str, cluster: Cluster, history: ClusterHistory, began: fl
         yield f"SQL address {server.address}"
 
 
+def _describe_event(event: EngineEvent, began: float) -> str:
+    code = f" (code {event.exit_code})" if event.action == "die" and event.exit_code is not None else ""
+    return f"{_PROCESS_EVENTS[event.action]} at {event.t - began:+.1f}{code}"
+
+
 def _describe_probe(name: str, cluster: Cluster, began: float) -> str:
     probe = cluster.get_port_probe(name)
     if probe.reach is Reach.UNKNOWN:
         return "has no result"
     if probe.reach is Reach.OK:
-        is_old = not cluster.sparse and cluster.t - probe.at > MAX_PROBE_AGE_S
-        return f"last answered at {probe.at - began:+.1f}" + (", no later result" if is_old else "")
+        is_current = cluster.sparse or probe.at >= max(began, cluster.t - MAX_PROBE_AGE_S)
+        return "ok" if is_current else f"last answered at {probe.at - began:+.1f}, no later result"
     since = (probe.since if probe.down_since is None else probe.down_since) - began
     if probe.reach.timed_out and not probe.lost:
         return f"timed out once, at {since:+.1f}, which a slow response can cause"
@@ -186,13 +211,15 @@ def _describe_probe_sequence(name: str, snapshots: Sequence[Cluster], began: flo
 
 
 def describe_metric_series(name: str, cluster: Cluster, history: ClusterHistory, began: float) -> Iterator[str]:
-    """Yield every nonzero measurement of a server at a few times since `began`, with its baseline."""
+    """Yield every nonzero measurement of a server at a few times since `began`, the largest changes first."""
     earlier = [each for each in history.list_since(began) if each.t < cluster.t]
-    step = max(1, len(earlier) // (SERIES_POINTS - 1))
-    snapshots = [*earlier[::step][: SERIES_POINTS - 1], cluster]
-    samples = [measure_server(name, each) for each in snapshots]
+    step = math.ceil(len(earlier) / SERIES_POINTS) or 1
+    snapshots = [*earlier[step - 1 :: step][: SERIES_POINTS - 1], cluster]
+    samples = [measure_server(name, each, since=began) for each in snapshots]
     baseline = history.find_baseline(began, partial(measure_server, name))
-    yield f"{name_role(cluster, name)} at {' '.join(f'{each.t - began:+.0f}' for each in snapshots)}"
-    for label in sorted({label for sample in samples for label, value in sample.items() if value}):
+    yield f"{name_role(cluster, name)} at {' '.join(f'{each.t - began:+.0f}' for each in snapshots)} (- is unmeasured)"
+    changed = [label for sample in reversed(samples) for label in _list_changed(sample, baseline)]
+    nonzero = sorted({label for sample in samples for label, value in sample.items() if value})
+    for label in dict.fromkeys([*changed, *nonzero]):
         series = " ".join(format_number(sample[label]) if label in sample else "-" for sample in samples)
         yield f"{label}: {series}{format_baseline(baseline.get(label))}"

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
-from console.model.incidents.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
+from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE, Diagnosis, DiagnosisSections, Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.sql.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.monitor.detect.sql_rules import MIN_HARMFUL_EXTRA
-from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.monitor.impact.apps.app_text import list_affected
 from console.monitor.impact.impact_text import list_impact_sentences
 from console.util.formatting import format_duration
@@ -44,7 +43,7 @@ def choose_explanation(
     explanation = explain_sql_incident(incident, cluster)
     if previous is not None:
         explanation = _keep_peak(previous, explanation)
-    is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.symptom_confidence >= MIN_CERTAIN_CONFIDENCE
+    is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.symptom_confidence >= MIN_STATED_CONFIDENCE
     if incident.components:  # A server's symptoms may only coincide with the outage.
         is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
         is_above_storage = is_specific and explanation.layer not in (None, Layer.STORES, Layer.PD)

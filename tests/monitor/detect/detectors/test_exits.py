@@ -11,10 +11,10 @@ from collections.abc import Sequence
 import pytest
 
 from console.model.crash import EndReason
+from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE
 from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.monitor.detect.crashes import ExpectedExit, list_crashes
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
-from console.monitor.diagnose.severity import MIN_CERTAIN_CONFIDENCE
 from console.util.structs import replace
 from tests.monitor.detect.builders import ENDED, end_server
 from tests.support.results import format_session
@@ -74,7 +74,7 @@ def test_exit_without_status_may_be_kill_or_crash(reason: str) -> None:
 
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
-    assert diagnosed.diagnosis.confidence < MIN_CERTAIN_CONFIDENCE
+    assert diagnosed.diagnosis.confidence < MIN_STATED_CONFIDENCE
     assert diagnosed.diagnosis.sections.headline.endswith("left no exit status.")
     assert diagnosed.diagnosis.sections.cause == ("Unknown.", "It may be a killed process or a crash.")
     assert "possible: tikv1" in format_summary(pipeline)

@@ -37,7 +37,7 @@ def test_baseline_latency_predates_incident() -> None:
     now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, baseline_rtt_ms=88.7))
 
     assert "probe ms 90 (usual 4.0)\n" in build_bundle(INCIDENT, now, history=history).text
-    assert "probe ms 90\n" in build_bundle(INCIDENT, now).text
+    assert "88" not in build_bundle(INCIDENT, now).text
 
 
 def test_times_are_relative_and_invalid_metrics_are_omitted() -> None:
@@ -81,13 +81,14 @@ def test_history_separates_flapping_and_crash_loops_from_one_failure() -> None:
     history = ClusterHistory()
     for t in range(100, 120):
         history.add(build_cluster(t, Probe(Reach.OK if t // 5 % 2 else Reach.REFUSED)), is_healthy=False)
-    exits = tuple(EngineEvent(t, "die", "c", "tikv2", 137) for t in (70, 100))
+    events = [(70, "die"), (71, "start"), (100, "die")]
+    exits = tuple(EngineEvent(t, action, "c", "tikv2", 137) for t, action in events)
     instances = {"tikv2": Instance("c", "tikv2", Role.STORE, "running")}
     cluster = replace(build_cluster(120, Probe(Reach.OK, resent=7)), events=exits, instances=instances)
 
     text = build_bundle(INCIDENT, cluster, history=history).text
     assert "refused from +0, ok from +5, refused from +10, ok from +15" in text
-    assert "exited at -30.0 (code 137), +0.0 (code 137)" in text
+    assert "exited at -30.0 (code 137), started at -29.0, exited at +0.0 (code 137)" in text
     assert "7 TCP retransmissions" in text
 
 
@@ -101,6 +102,26 @@ def test_any_store_timer_that_changes_is_shown_with_its_peer() -> None:
     text = build_bundle(INCIDENT, scrape(120, 3.0), history=history).text
     assert "new timer to 5 ms 300 (usual 2.0)" in text
     assert "9999" not in text, "a gauge has no meaningful rate"
+
+
+def test_metrics_from_before_the_incident_are_a_gap() -> None:
+    def describe(scraped_at: float) -> str:
+        metrics = StoreMetrics(scraped_at, {}, {"grpc_n": 77})
+        return build_bundle(INCIDENT, Cluster(102, stores={"tikv2": Store("tikv2", metrics=metrics)})).text
+
+    assert "requests/s 77" in describe(101)
+    assert "requests/s 77" not in describe(99)
+    assert "no metrics of tikv2 since the incident began" in describe(99)
+
+
+def test_first_rejected_reads_are_shown_with_their_reason() -> None:
+    def scrape(t: float, **rates: float) -> Cluster:
+        return Cluster(t, stores={"tikv2": Store("tikv2", metrics=StoreMetrics(t, {}, {"grpc_n": 50, **rates}))})
+
+    history = ClusterHistory()
+    history.add(scrape(90), is_healthy=True)
+    text = build_bundle(INCIDENT, scrape(120, read_quota_full_n=12, commit_n=30), history=history).text
+    assert "changed: reads rejected by the memory quota/s 12\n" in text
 
 
 def test_finding_never_ends_before_it_begins() -> None:

@@ -15,8 +15,10 @@ import pytest
 
 from console.model.fault_types import FAULTS
 from console.model.view import ComponentDetails
+from console.monitor.diagnose.llm.bundle import CHARS_PER_TOKEN, build_bundle
 from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.llm.message import Chunk, DiagnosisAnswer, TokenUsage, ToolCall
+from console.monitor.diagnose.llm.model_client import measure_request
 from console.monitor.observe.addresses import ComponentAddresses
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.session.diagnosis.diagnoser import save_tool_calls
@@ -75,6 +77,24 @@ async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEnd
     tokens_in = [chunk.tokens_in for chunk in chunks if isinstance(chunk, TokenUsage)]
     assert len(tokens_in) == 5
     assert tokens_in == sorted(tokens_in)
+
+
+async def test_every_request_stays_under_6000_tokens(endpoint: ScriptedEndpoint) -> None:
+    """Both the evidence and each tool result exceed their budgets."""
+    endpoint.behaviour.default = "looks"
+    endpoint.behaviour.write_fields = lambda body: {"confidence": 0.3, "narrative": "word " * 130}
+    pipeline = observe_kill()
+    logs = tuple((f"tikv{index}", ("a line of the log " * 9,) * 6) for index in range(20))
+    bundle = build_bundle(pipeline.diagnosed[-1].incident, pipeline.cluster, logs)
+    client = create_diagnostician(endpoint, looks=3)
+    try:
+        _ = [each async for each in client.stream_diagnosis(bundle, FAULTS, AsyncMock(return_value="a row\n" * 900))]
+    finally:
+        await client.close()
+
+    tokens = [measure_request(each.body) / CHARS_PER_TOKEN for each in endpoint.requests]
+    assert len(tokens) == 5
+    assert 5000 < max(tokens) < 6000
 
 
 async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:
@@ -143,7 +163,7 @@ async def test_forbidden_or_failed_tool_call_is_reported(name: str, arguments: d
 
 async def test_log_tail_is_truncated_sanitized_and_redacted() -> None:
     output = await build_model_tools().run_tool("log_tail", {"component": "tikv1", "lines": 2})
-    assert output.splitlines()[-1] == "three"
+    assert output.splitlines()[0] == "three"
     assert "one" not in output
     assert "secretsecret" not in output
     assert "\x1b" not in output
