@@ -222,14 +222,14 @@ def _add_logs(lines: _Lines, logs: Iterable[LogTail]) -> None:
 
 
 def _add_servers(lines: _Lines, incident: Incident, cluster: Cluster, history: ClusterHistory) -> None:
-    """List the servers by name, so that the order does not reveal the suspects."""
+    """List the stores and then the others, by name, so that the order does not reveal the suspects."""
     names = sorted({*cluster.stores, *cluster.members, *cluster.sql_servers, *cluster.instances}, key=natural_sort_key)
     with_findings = {finding.component for finding in incident.findings}
     shown = set(
         sorted(names, key=lambda name: (name not in incident.components, name not in with_findings))[:MAX_SERVERS]
     )
     lines.add_heading("SERVERS (changed means doubled or halved)")
-    for name in filter(shown.__contains__, names):
+    for name in sorted(filter(shown.__contains__, names), key=lambda name: name not in cluster.stores):
         for line in describe_server(name, cluster, history, incident.began):
             lines.add_evidence(line)
     if len(names) > len(shown):

@@ -38,14 +38,14 @@ def gather_suspects(incident: Incident, cluster: Cluster) -> list[Evidence]:
 def describe_clues(
     incident: Incident, suspects: Sequence[Evidence], cluster: Cluster, history: ClusterHistory
 ) -> Iterator[str]:
-    """Yield the clues that the rules derive from the findings, and their test of each SQL hop."""
+    """Yield the clues that the rules derive from the findings, and without a reported fact, their test of each hop."""
     for evidence in suspects:
         lines = [line for clue, line in evidence.clues.items() if clue not in (*SYMPTOMS, *_STATE_CLUES)]
         lines = [line for line in lines if not any(line.endswith(each.text) for each in incident.findings)]
         is_known = evidence.component in cluster.probes or evidence.component in cluster.instances
         if (is_known or evidence.component == incident.component) and any([*lines, evidence.impact_mismatch]):
             yield f"{evidence.component}: {'; '.join(filter(None, [*lines, evidence.impact_mismatch]))}"
-    if has_tidb(cluster) and (hops := check_hops(cluster, cluster.sql.measure_rates(cluster.t))):
+    if has_tidb(cluster) and not incident.facts and (hops := check_hops(cluster, cluster.sql.measure_rates(cluster.t))):
         yield "SQL path: " + "; ".join(hop.clause for hop in hops.values())
     if is_host_busy(cluster):
         was_busy = history.find_baseline(incident.began, lambda each: {"busy": is_host_busy(each)}).get("busy")

@@ -15,6 +15,7 @@ import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from itertools import combinations
+from textwrap import shorten
 from typing import Any, Protocol
 
 from msgspec import Struct
@@ -283,7 +284,10 @@ class ModelClient:
         """Continue the conversation with tools. Thinking is on, because Haiku may otherwise skip tool calls."""
         request = self.build_request(bundle, faults)
         turns = [
-            {"role": "assistant", "content": f"{first.diagnosis.summary}. {first.diagnosis.narrative}"[:RECAP_LENGTH]},
+            {
+                "role": "assistant",
+                "content": shorten(f"{first.diagnosis.summary}. {first.diagnosis.narrative}", RECAP_LENGTH),
+            },
             {"role": "user", "content": INVESTIGATION_PROMPT.format(count=self.settings.looks)},
         ]
         return _omit_fields(request, ("thinking",)) | {

@@ -75,6 +75,9 @@ _OWN_DEFINITIONS = {
 # These have no signature, so they never produce a built-in command.
 _UNCATALOGED_DEFINITIONS = {
     **{cause.value: cause.definition for cause in SqlCause if cause is not SqlCause.UNKNOWN},
+    "sql-errors": "statements fail with another error code, such as a write conflict or a missing privilege",
+    "lock-wait": "statements wait for locks that other transactions hold, or queue for one row",
+    "throttling": "a quota or concurrency limit, in TiDB or the stores (ServerIsBusy), delays or rejects statements",
     "bad-plan": "a statement that used to be quick has a new, slower plan, or has lost its index",
     "expensive-query": "new or more frequent statements, such as reports or bulk updates, use up CPU or the stores",
     "ddl-blocked": "a schema change waits for an open transaction, or blocks statements",

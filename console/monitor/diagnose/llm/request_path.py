@@ -22,7 +22,7 @@ _RATE_LABELS = {
     SqlMetric.STATEMENTS: "statements/s",
     SqlMetric.ERRORS: "errors/s",
     SqlMetric.FAILED_LOGINS: "failed logins/s",
-    SqlMetric.LOCK_WAITS: "lock waits/s",
+    SqlMetric.LOCK_WAITS: "waits of over 1s for a lock/s",
     SqlMetric.TIMESTAMPS: "PD timestamps/s",
 }
 _TIME_LABELS = {
@@ -76,7 +76,8 @@ def describe_request_path(cluster: Cluster, began: float) -> Iterator[str]:
             if values:
                 yield f"TiDB {topic} since {rates.began - began:+.1f}: {'; '.join(values)}"
         if rates.database_time >= 1:
-            yield " ".join(describe_database_time(rates, usual, find_waits(cluster)))
+            waits = [] if rates.without_timestamps else find_waits(cluster)  # TiDB records only waits that end.
+            yield " ".join(describe_database_time(rates, usual, waits))
         if rates.without_timestamps:
             yield f"received no PD timestamps: {', '.join(rates.without_timestamps)}"
     if reads := cluster.reads.find_present_round(cluster.t):
@@ -186,8 +187,8 @@ def _describe_statement(group: RunningStatements, *, is_repeat: bool) -> Iterato
             f"{history.executions} executions in {history.seconds:.1f}s{current}"
         )
     for plan in group.plans[:MAX_ROWS]:
-        yield (
-            f"  plan used from {plan.first_s}s to {plan.last_s}s ago: {plan.executions} executions, mean "
-            f"{1000 * plan.mean_s:.0f}ms, {plan.mean_keys} keys scanned, up to {plan.max_bytes >> 20} MiB, "
-            f"indexes {plan.indexes or 'none'}"
-        )
+        parts = [f"{plan.executions} executions", f"mean {1000 * plan.mean_s:.0f}ms"]
+        if plan.mean_keys or plan.indexes:  # Lookups by primary key, inserts and commits have neither.
+            parts += [f"{plan.mean_keys} keys scanned", f"indexes {plan.indexes or 'none'}"]
+        parts += [f"up to {plan.max_bytes >> 20} MiB"] if plan.max_bytes >> 20 else []
+        yield f"  plan used from {plan.first_s}s to {plan.last_s}s ago: {', '.join(parts)}"

@@ -25,6 +25,7 @@ MIN_CHANGE = 1.0  # in the measurement's own unit, which is chosen so that less 
 MAX_CHANGES = 5  # per server
 MAX_PROBE_RUNS = 8
 MAX_PROCESS_EVENTS = 6
+MAX_EVENT_AGE_S = 180.0
 MAX_PROBE_AGE_S = 2.0
 MAX_METRICS_AGE_S = 8.0
 MIN_THROTTLED_PCT = 5.0
@@ -42,7 +43,7 @@ _STORE_LABELS = {
     "commit": "log commits",
     "wait": "Raft queue",
     "probe": "disk checks",
-    "net": "network checks",
+    "net": "pings",
     "unreachable": "failed Raft messages",
     "busy_writes": "writes rejected as busy",
     "read_pool_full": "reads rejected by a full read pool",
@@ -161,8 +162,8 @@ def _list_states(name: str, cluster: Cluster, history: ClusterHistory, began: fl
         has_code = instance.exit_code is not None and instance.state == "exited"
         yield f"process {instance.state}" + (f" with code {instance.exit_code}" if has_code else "")
         events = [each for each in cluster.events if each.service == name and each.action in _PROCESS_EVENTS]
-        if events:
-            yield ", ".join(_describe_event(each, began) for each in events[-MAX_PROCESS_EVENTS:])
+        if recent := [each for each in events[-MAX_PROCESS_EVENTS:] if each.t >= began - MAX_EVENT_AGE_S]:
+            yield ", ".join(_describe_event(each, began) for each in recent)
         if instance.state == "running" and instance.stats and (instance.stats.throttled_pct or 0) >= MIN_THROTTLED_PCT:
             yield "held back by its CPU quota"
     if find_role(cluster, name) in ROLE_NAMES:
