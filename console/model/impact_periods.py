@@ -81,13 +81,17 @@ class ImpactPeriod(Struct, frozen=True):
     has_hung: bool = False  # a test found that requests hung
     served: tuple[Period, ...] = ()  # the brief recoveries within a stall, which do not count toward its duration
     unmeasured: tuple[Period, ...] = ()  # the parts of a stall without samples, which make its duration an upper bound
-    is_start_unknown: bool = False  # the samples resumed at `began`, so the duration is a lower bound
+    is_start_unknown: bool = False  # the samples or an app's attempts resumed at `began`, so it may have begun earlier
     is_end_unknown: bool = False  # the samples stopped at `ended`, so the duration is a lower bound
 
     @property
     def seconds(self) -> float:
         """The duration so far."""
         return self.ended - self.began - sum(measure_overlap(each, self.span) for each in self.served)
+
+    @property
+    def is_lower_bound(self) -> bool:
+        return self.is_start_unknown or self.is_end_unknown
 
     @property
     def unmeasured_s(self) -> float:

@@ -18,7 +18,6 @@ from console.util.formatting import format_outage, format_sentence, format_utc_c
 from . import comparison
 from .findings import split_findings
 
-UNWATCHED = "unknown, because no console was watching"
 _BLIND_SPOTS = (
     "Failures inside an app, such as connection pool timeouts, and errors returned to its users. Such requests never "
     "reach the database, so an app can have had many more errors than are listed. Check its own logs.",
@@ -98,7 +97,7 @@ def describe_detection(each: Disruption) -> str:
         return "not detected while a console was watching" if each.is_ongoing else "never detected"
     if each.session:
         return "unknown, because it began before the console"
-    return "detected, but the time was not stored" if each.tickets else UNWATCHED
+    return "detected, but the time was not stored" if each.tickets else _explain_unwatched(each)
 
 
 def summarize_effect(each: Disruption) -> str:
@@ -106,20 +105,40 @@ def summarize_effect(each: Disruption) -> str:
     if each.headline:
         return each.headline
     if each.effect is Effect.UNAFFECTED:
-        return "none so far" if each.is_ongoing else "none"
+        return "none on the measured apps" if any(app.effect is Effect.UNKNOWN for app in each.apps) else "none"
     if each.session:
         return "none measured, but not ruled out"
-    return each.clients or ("not stored" if each.tickets else UNWATCHED)
+    return each.clients or ("not stored" if each.tickets else _explain_unwatched(each))
+
+
+def _explain_unwatched(each: Disruption) -> str:
+    expired = ", or its log has expired" if each.mode == Mode.SIMULATED else ""
+    return f"unknown, because no console was watching{expired}"
+
+
+def describe_cluster(each: Disruption) -> str:
+    return f"{each.project} (simulated)" if each.mode == Mode.SIMULATED else each.project
+
+
+def group_apps(each: Disruption) -> dict[Effect, tuple[str, str]]:
+    """Return a label and the app names for each effect. The names are empty if it has no app."""
+    until = f" until {format_utc_clock(each.until_wall)} UTC" if each.is_ongoing else ""
+    labels = {
+        Effect.AFFECTED: "Affected",
+        Effect.UNAFFECTED: f"Unaffected{until}",
+        Effect.UNKNOWN: "Idle or not measured",
+    }
+    return {
+        effect: (label, join_words([app.name for app in each.apps if app.effect is effect]))
+        for effect, label in labels.items()
+    }
 
 
 def list_facts(each: Disruption) -> Facts:
     """Return a disruption's details, in reading order. The apps are grouped by effect."""
     fault = FAULTS.get(each.kind)
     wrong = " This does not name the injected fault." if each.is_misdiagnosed else ""
-    unaffected, unknown = (
-        join_words([app.name for app in each.apps if app.effect is effect])
-        for effect in (Effect.UNAFFECTED, Effect.UNKNOWN)
-    )
+    groups = group_apps(each)
     totals = "All apps together" if each.apps else "Clients"
     is_total_needed = (
         each.session and each.clients != each.headline and (not each.apps or each.effect is Effect.AFFECTED)
@@ -131,8 +150,8 @@ def list_facts(each: Disruption) -> Facts:
         ("Detected", describe_detection(each)),
         ("Impact", summarize_effect(each)),
         *((f"App {app.name}", app.text) for app in each.apps if app.effect is Effect.AFFECTED),
-        ("Unaffected", unaffected),
-        ("Idle or not measured", unknown),
+        groups[Effect.UNAFFECTED],
+        groups[Effect.UNKNOWN],
         (totals, each.clients if is_total_needed else ""),
         ("Verdict", each.result),
         ("Side effects", join_words(each.side_effects)),

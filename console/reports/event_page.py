@@ -8,15 +8,16 @@ from xml.etree.ElementTree import Element
 from console import __version__
 from console.model.results.disruption import Disruption, Effect, ReportFinding, Severity
 from console.model.results.scenario_history import group_results
-from console.model.view import Mode
 from console.util.formatting import format_utc_clock, format_utc_date, format_utc_second
 from console.util.private_text import hide_directories, hide_private
 
 from .disruption_text import (
     EventReport,
+    describe_cluster,
     describe_detection,
     describe_length,
     describe_origin,
+    group_apps,
     list_facts,
     summarize_effect,
 )
@@ -37,7 +38,8 @@ from .sign_off import build_test_overview
 TITLE = "Resilience report"
 _TERMS = (
     "An app is stalled, or down, while almost none of its requests complete. The impact is the longest such period, "
-    "which the dashboard shows in large digits. A fault can stay active after clients have recovered. Times are UTC."
+    "which the dashboard shows in large digits. “Or more” marks a lower bound, as for an app that pauses between jobs. "
+    "A fault can stay active after clients have recovered. Times are UTC."
 )
 _TONE_BY_EFFECT = {Effect.AFFECTED: "bad", Effect.UNAFFECTED: "good", Effect.UNKNOWN: "warn"}
 
@@ -55,7 +57,7 @@ def build_event_article(report: EventReport) -> Element:
             tag(
                 "div",
                 tag("a", f"{number}. {each.heading}", href=f"#event-{number}"),
-                tag("small", describe_origin(each)),
+                tag("small", describe_origin(each), None if report.session else f" · {describe_cluster(each)}"),
             ),
             describe_detection(each),
             _build_impact(each),
@@ -92,11 +94,7 @@ def _describe_scope(report: EventReport) -> str:
 
 
 def _build_impact(each: Disruption) -> Element:
-    others = [app.name for app in each.apps if app.effect is Effect.AFFECTED]
-    spared = [app.name for app in each.apps if app.effect is Effect.UNAFFECTED]
-    groups = (
-        f"{label}: {', '.join(names)}." for label, names in (("Affected", others), ("Unaffected", spared)) if names
-    )
+    groups = (f"{label}: {names}." for label, names in group_apps(each).values() if names)
     return tag(
         "div", tag("b", summarize_effect(each), class_=_TONE_BY_EFFECT[each.effect]), tag("small", " ".join(groups))
     )
@@ -123,7 +121,7 @@ def _build_disruption(number: int, each: Disruption, report: EventReport) -> Ele
         if report.session is None or each.clock_s is None
         else "{:02}:{:02} on screen".format(*divmod(int(max(0, each.clock_s)), 60))
     )
-    cluster = "" if report.session else f"{each.project}{' (simulated)' if each.mode == Mode.SIMULATED else ''}"
+    cluster = "" if report.session else describe_cluster(each)
     labels = (format_utc_second(each.began_wall), clock, cluster, describe_length(each), *each.tickets)
     return tag(
         "section",

@@ -25,6 +25,7 @@ from .comparison import name_group
 
 RUN_FACTS = ("advice", "repeats", "dry")  # what `list_run_findings` needs of a run's journal
 MAX_ADVICE = 12
+MIN_REPEAT_SHARE = 0.8  # of a fault's length, below which a harmless repeat verifies nothing
 DEMO_TYPE = "demo"
 _SCRATCH_NAME = re.compile(r"scratch-[0-9a-f]{6}")
 
@@ -125,7 +126,8 @@ def list_disruption_findings(disruptions: Iterable[Disruption], unresolved: Coll
             findings.append(_build_revert_finding(each.heading, each.revert, *each.injections))
         if not each.run:
             name = each.heading if each.kind == COMMAND else each.title  # Only its round tells a command from another.
-            groups[name, each.mode, _name_cluster(each.project), each.origin is Origin.NONE].append(each)
+            params = frozenset(each.params.items())
+            groups[name, params, each.mode, _name_cluster(each.project), each.origin is Origin.NONE].append(each)
     for group in groups.values():
         harmful = [
             each for each in group if each.effect is Effect.AFFECTED or not {*each.tickets}.isdisjoint(unresolved)
@@ -141,7 +143,7 @@ def _build_disruption_finding(
     last = harmful[-1]
     affected = [app for app in last.apps if app.effect is Effect.AFFECTED]
     spared = {app.name for app in latest.apps if app.effect is Effect.UNAFFECTED}
-    is_verified = latest is not last and bool(latest.injections) and not latest.is_ongoing
+    is_verified = latest is not last and bool(latest.injections) and _has_lasted_as_long(latest, last)
     is_verified = is_verified and latest.effect is Effect.UNAFFECTED and all(app.name in spared for app in affected)
     changes = [note.text for each in (last, latest) for note in each.notes if note.ticket]
     tickets = tuple(dict.fromkeys(ticket for each in harmful for ticket in each.tickets))
@@ -166,6 +168,13 @@ def _build_disruption_finding(
         advice=() if is_fixed else tuple(Advice(fix=text) for text in advice if text),
         sources=tickets,
     )
+
+
+def _has_lasted_as_long(repeat: Disruption, original: Disruption) -> bool:
+    if repeat.is_ongoing or repeat.lasted_s is None or original.lasted_s is None:
+        return False
+    is_momentary = repeat.kind in FAULTS and FAULTS[repeat.kind].momentary
+    return is_momentary or repeat.lasted_s >= MIN_REPEAT_SHARE * original.lasted_s
 
 
 def split_findings(findings: Iterable[ReportFinding]) -> tuple[list[ReportFinding], list[ReportFinding]]:

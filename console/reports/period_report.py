@@ -18,13 +18,12 @@ from console.model.results.disruption import ReportFinding, SessionLog
 from console.model.results.scenario_history import group_results
 from console.model.results.verdict import judge
 from console.model.session.listed_rows import Kpi
-from console.model.view import Mode
 from console.storage.runs import StoredRun
 from console.util.formatting import format_utc, format_utc_date, join_words, pluralize
 from console.util.markdown import build_list, build_table, join_blocks, join_lines, render_page
 
 from .comparison import name_group
-from .disruption_text import EventReport, describe_length, describe_origin, list_facts
+from .disruption_text import EventReport, describe_cluster, describe_length, describe_origin, list_facts
 from .findings import MAX_ADVICE, list_run_advice, list_run_findings, split_findings
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
@@ -157,7 +156,7 @@ def _summarize_events(events: EventReport) -> Template:
 def _list_events(events: EventReport) -> list[Template]:
     items = []
     for each in events.disruptions:
-        cluster = "" if events.session else f"{each.project}{' (simulated)' if each.mode == Mode.SIMULATED else ''}"
+        cluster = "" if events.session else describe_cluster(each)
         tickets = f"ticket {join_words(each.tickets)}" if each.tickets else ""
         labels = (format_utc(each.began_wall), cluster, describe_origin(each), describe_length(each), tickets)
         facts = (t"  - {label}: {text}" for label, text in list_facts(each))

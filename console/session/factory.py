@@ -27,6 +27,7 @@ from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
 from console.storage.runs import store_start
+from console.storage.session_logs import remove_simulated_logs
 from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
@@ -35,7 +36,7 @@ from console.util.virtual_time import is_virtual_time
 
 from .crash_recovery.lab_supervisor import LabSupervisor, LeaseHeldError
 from .history.flight_recorder import Recording
-from .history.retention import RECORD_FOLDER, read_record_uses, remove_old_records
+from .history.retention import DAY_S, RECORD_FOLDER, read_record_uses, remove_old_records
 from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
 from .live import Session
 from .options import Options
@@ -150,6 +151,8 @@ async def _prune_recordings(options: Options, db: Database) -> None:
     with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
         uses = await read_record_uses(db)
         await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, uses)
+        before = time.time() - options.settings.record.days * DAY_S
+        await asyncio.to_thread(remove_simulated_logs, options.home, before)
 
 
 def _build_with_application(resources: SessionResources, options: Options) -> Session:

@@ -84,11 +84,11 @@ async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
     await parts.tasks.close(CLEANUP_TIMEOUT_S)
     await parts.sources.close()
     await parts.ticket_writer.close()
-    await parts.log.close()
     if resources.actor is not None:
         await resources.actor.revert_loop.aclose()
         await resources.actor.replace_watchdog()
         await resources.actor.lab.close()
+    await parts.log.close()  # A slow disk must not delay the watchdog, which takes over any unfinished revert.
     if resources.supervisor is not None:
         await resources.supervisor.release_lease()
     if resources.recording is not None:

@@ -22,6 +22,14 @@ _IDENTIFIER = re.compile(r"`([^`]*)`( \.)?")  # in a normalized statement, with 
 _ACCOUNT = re.compile(r"'[^']*'@'[^']*'")  # in a GRANT statement
 
 
+def rename_apps(text: str, new_names: Mapping[str, str]) -> str:
+    """Replace each whole name, in any letter case."""
+    by_name = {old.casefold(): new for old, new in new_names.items()}
+    names = "|".join(map(re.escape, sorted(new_names, key=len, reverse=True)))
+    pattern = rf"(?i)(?<![\w-])(?:{names})(?![\w-])"
+    return re.sub(pattern, lambda match: by_name.get(match[0].casefold(), HIDDEN_NAME), text) if names else text
+
+
 class SqlAliases:
     """Renames apps to `app1`, `app2` and so on before the pipeline sees them, so that no text can contain a real name.
 
@@ -42,10 +50,7 @@ class SqlAliases:
 
     def mask_text(self, text: str) -> str:
         """Rename the known apps in a command's output, which is not an observation."""
-        by_name = {name.casefold(): alias for name, alias in self._aliases.items()}
-        names = "|".join(map(re.escape, sorted(self._aliases, key=len, reverse=True)))
-        pattern = rf"(?i)(?<![\w-])(?:{names})(?![\w-])"
-        return re.sub(pattern, lambda match: by_name.get(match[0].casefold(), HIDDEN_NAME), text) if names else text
+        return rename_apps(text, self._aliases)
 
     def mask_observation(self, obs: Observation) -> Observation:
         if obs.src != SQL_MONITOR:

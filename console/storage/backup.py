@@ -1,7 +1,8 @@
-"""Backs up the database with SQLite's online backup, and exports its rows with secrets redacted."""
+"""Backs up the database and the session logs to one SQLite file, and exports them with secrets redacted."""
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
 import os
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import aiosqlite
+import msgspec
 
 from console.model.fault import UNTIL_REVERTED
 from console.util.safe_output import clean_structure, strip_unprintable
@@ -18,6 +20,7 @@ from console.util.secrets import redact_secrets
 
 from .connection import StorageError, read_check_result
 from .database import Database
+from .session_logs import list_session_ids, pack_session_logs, read_session_log, unpack_session_logs
 
 # All persistent data. Leases and receipts are omitted because they are transient.
 EXPORTED_TABLES = (
@@ -73,6 +76,7 @@ async def back_up(db: Database, target: Path) -> int:
         try:
             await db.copy_into(copy)
             await copy.execute("PRAGMA journal_mode=DELETE")  # a single file, without a WAL
+            await pack_session_logs(db.path.parent, copy)
             check_rows = list(await copy.execute_fetchall("PRAGMA integrity_check(1)"))
         finally:
             await copy.close()
@@ -127,6 +131,18 @@ async def export_table(db: Database, table: str, *, is_printed: bool = False) ->
         last_id = rows[-1][0]
         columns = rows[0].keys()[1:]
         yield [{c: _export_value(c, v, is_printed) for c, v in zip(columns, row[1:], strict=True)} for row in rows]
+
+
+async def export_sessions(db: Database) -> AsyncIterator[list[dict[str, Any]]]:
+    """Yield each session log as a page of its own, with secrets redacted. Raises StorageError."""
+    await unpack_session_logs(db)
+    home = db.path.parent
+    for session_id in await asyncio.to_thread(list_session_ids, home):
+        try:
+            log = msgspec.to_builtins(await asyncio.to_thread(read_session_log, home, session_id))
+        except ValueError as error:
+            log = {"id": session_id, "error": str(error)}
+        yield [clean_structure(log)]
 
 
 def _export_value(column: str, value: Any, is_printed: bool) -> Any:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import shutil
 import time
 from pathlib import Path
 from typing import Any
@@ -13,8 +15,16 @@ import pytest
 from console.cli.main import run as run_cli
 from console.model.advice import Advice
 from console.model.exit_codes import ExitCode
-from console.model.fault import DETACHED_OWNER, Injection, InjectionEvent, InjectionRequest, Target
-from console.model.incidents.ticket import TicketAct
+from console.model.fault import (
+    DETACHED_OWNER,
+    HIDDEN_NAME,
+    HIDDEN_TITLE,
+    Injection,
+    InjectionEvent,
+    InjectionRequest,
+    Target,
+)
+from console.model.incidents.ticket import WHOLE_CLUSTER, TicketAct
 from console.model.results.checklist import Checklist
 from console.model.results.disruption import AppImpact, Detection, Disruption, Effect, Note, Origin, SessionLog
 from console.reports.findings import list_disruption_findings, list_run_findings
@@ -23,13 +33,14 @@ from console.session.history.event_report import write_session_page
 from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import tickets
+from console.storage.audit_log import audit
 from console.storage.checklists import save_checklist
 from console.storage.database import open_database
 from console.storage.journal import Journal
-from console.storage.session_logs import FOLDER, save_session_log
+from console.storage.session_logs import FOLDER, list_session_ids, save_session_log
 from console.util.structs import replace
 from console.util.virtual_time import run_in_virtual_time
-from tests.reports.test_period_report import build_run
+from tests.reports.stored_runs import build_run
 from tests.support.builders import build_exit_incident
 from tests.support.saved_tests import HTTP, build_row, build_test
 
@@ -47,8 +58,8 @@ KILL = Disruption(
 def save_log(name: str, *disruptions: Disruption, **fields: Any) -> str:
     session = f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime(TODAY))}-{name}"
     logged = tuple(replace(each, session=session) for each in disruptions)
-    times = {"began_wall": TODAY, "until_wall": TODAY + 900}
-    log = SessionLog(id=session, lab="lab", project="lab", mode="LIVE", disruptions=logged, **times, **fields)
+    fields = {"began_wall": TODAY, "until_wall": TODAY + 900, "mode": "LIVE"} | fields
+    log = SessionLog(id=session, lab="lab", project="lab", disruptions=logged, **fields)
     save_session_log(get_state_dir(), log)
     return session
 
@@ -143,6 +154,104 @@ def test_masked_app_is_named_only_in_the_report_of_a_period(capsys: pytest.Captu
     assert "app1" not in day
 
 
+def test_demo_report_masks_notes_and_earlier_faults(capsys: pytest.CaptureFixture[str]) -> None:
+    open_ticket("tikv1", 100, "Orders lost 10.0.3.7:4000")
+    save_log("demo", replace(KILL, tickets=("T1",)), is_presented=True, app_legend={"app1": "orders"})
+    for options in ((), ("--json",)):
+        text = read_report(capsys, "--session", "last", *options)
+        assert "app1 lost an address" in text
+        assert "orders" not in text.lower()
+
+
+def test_note_just_before_the_console_was_killed_is_kept(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def add_notes() -> None:
+        async with open_database(get_state_dir()) as db:
+            for at_s, text in ((145, "the pager stayed silent"), (441, "from the next session")):
+                with monkeypatch.context() as patch:
+                    patch.setattr(time, "time", lambda at_s=at_s: TODAY + at_s)
+                    await audit.append(db, "ann", "note", {"lab": "lab", "text": text})
+
+    save_log("killed", KILL, until_wall=TODAY + 142)
+    asyncio.run(add_notes())
+    report = json.loads(read_report(capsys, "--session", "last", "--json"))
+    assert [note["text"] for note in report["events"][0]["notes"]] == ["the pager stayed silent"]
+    assert report["notes"] == []
+
+
+@pytest.mark.parametrize(("events", "is_secret"), [(APPLIED, True), (REVERTED, False)])
+def test_secret_fault_is_revealed_only_once_it_has_ended(
+    events: tuple[InjectionEvent, ...],
+    is_secret: bool,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(time, "time", lambda: TODAY + 120)
+    journal_fault("x1", 100, *events)
+    seen = replace(KILL, cause="tikv1 was killed.", advice="Restart tikv1.", diagnosed_fault="kill")
+    save_log("master", replace(seen, title=HIDDEN_TITLE, kind=HIDDEN_NAME, apps=()))
+    save_log("other", replace(seen, origin=Origin.OTHER))
+    text = read_report(capsys, *DAY, "--json")
+    assert ("tikv1" not in text, "kill" not in text) == (is_secret, is_secret)
+
+
+def test_overview_qualifies_partial_and_simulated_results(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    idle = replace(KILL, effect=Effect.UNAFFECTED, headline="", apps=(replace(STALLED, effect=Effect.UNKNOWN), SPARED))
+    save_log("a", idle, replace(KILL, injections=("x2",), mode="SIMULATED", is_ongoing=True))
+    read_report(capsys, *DAY, "--html", str(tmp_path / "day.html"))
+    overview = (tmp_path / "day.html").read_text().partition("Open findings")[0]
+    for expected in (
+        "none on the measured apps",
+        "not measured: orders",
+        "lab (simulated)",
+        "Unaffected until 00:02:20",
+    ):
+        assert expected in overview
+
+
+def test_earlier_occurrence_does_not_name_the_apps_of_the_latest(capsys: pytest.CaptureFixture[str]) -> None:
+    async def write() -> None:
+        async with open_database(get_state_dir()) as db:
+            for at_s, app in ((100, "orders"), (5000, "billing")):
+                snapshot = build_exit_incident(WHOLE_CLUSTER, began_wall=TODAY + at_s, now_wall=TODAY + at_s)
+                snapshot = replace(snapshot, diagnosis={"fault": "lock-wait", "apps": app})
+                ticket = await tickets.record_incident(db, "ann", snapshot)
+                await tickets.record_end(db, "ann", ticket, TODAY + at_s + 43, "recovered")
+
+    asyncio.run(write())
+    events = json.loads(read_report(capsys, *DAY, "--json"))["events"]
+    assert [each["title"] for each in events] == [f"lock-wait {WHOLE_CLUSTER}", "lock-wait billing"]
+
+
+@pytest.mark.parametrize("command", [("report", *DAY), ("report", "--session", "last"), ("export",)], ids=" ".join)
+def test_restored_backup_has_the_measurements(
+    command: tuple[str, ...], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    save_log("a", KILL)
+    for name in ("first.db", "of-the-restored.db"):
+        assert run_cli(["backup", str(tmp_path / name)]) == ExitCode.OK
+        shutil.rmtree(get_state_dir())
+        get_state_dir().mkdir(mode=0o700)
+        shutil.copy(tmp_path / name, get_state_dir() / "console.db")
+    assert run_cli(list(command)) == ExitCode.OK
+    assert "orders stalled 19s" in capsys.readouterr().out
+
+
+@pytest.mark.thorough
+async def test_only_old_simulated_logs_expire() -> None:
+    real, recent = save_log("a", KILL), save_log("b", KILL, mode="SIMULATED")
+    old = save_log("c", KILL, mode="SIMULATED")
+    page = get_state_dir() / FOLDER / f"{old}.html"
+    page.touch()
+    for name in (real, old):
+        os.utime(page.with_name(f"{name}.json"), (TODAY - 31 * 86400,) * 2)
+    session = await open_session(Options(sim=True, seed=1))
+    await session.close("test finished")
+    assert list_session_ids(get_state_dir()) == [real, recent]
+    assert not page.exists()
+
+
 def save_test(at_s: float, verdict: str, **fields: Any) -> Checklist:
     stamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime(TODAY + at_s))
     test = build_test(build_row("tidb-pause", verdict), at=TODAY + at_s, id=f"{stamp}-a", **fields)
@@ -194,6 +303,13 @@ def test_harmless_repeat_needs_a_measurement_and_a_change(effect: Effect, notes:
     repeat = replace(KILL, effect=Effect.UNAFFECTED, apps=(replace(STALLED, effect=effect), SPARED))
     (finding,) = list_disruption_findings([replace(KILL, notes=notes), repeat], ())
     assert (finding.is_fixed, bool(finding.advice)) == (is_fixed, not is_fixed)
+
+
+@pytest.mark.parametrize("changes", [{"lasted_s": 3.0}, {"params": {"ms": 1.0}}, {"is_ongoing": True}], ids=str)
+def test_milder_repeat_fixes_nothing(changes: dict[str, Any]) -> None:
+    repeat = replace(KILL, effect=Effect.UNAFFECTED, apps=(replace(STALLED, effect=Effect.UNAFFECTED),), **changes)
+    (finding,) = list_disruption_findings([replace(KILL, notes=(Note(0, "added retries", "T1"),)), repeat], ())
+    assert not finding.is_fixed
 
 
 @pytest.mark.thorough

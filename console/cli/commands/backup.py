@@ -19,17 +19,25 @@ from console.cli.output.progress import show_progress
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.storage import Database
-from console.storage.backup import EXPORTED_TABLES, count_exported_rows, create_private_file, export_table
+from console.storage.backup import (
+    EXPORTED_TABLES,
+    count_exported_rows,
+    create_private_file,
+    export_sessions,
+    export_table,
+)
 from console.storage.backup import back_up as copy
 from console.util.data_folder import make_private_folder
 from console.util.safe_output import clean_structure
+
+SESSIONS_KEY = "sessions"
 
 
 @click.command()
 @click.argument("file", required=False, type=UserPath(path_type=Path))
 def backup(file: Path | None) -> int:
     """Back up the database to FILE. Safe while consoles are running. Defaults to a new file under `backups` in the
-    data directory.
+    data directory. It includes the session logs that `report` reads.
 
     The backup is verified and readable only by its owner. Exit 2 if FILE already exists.
     """
@@ -60,13 +68,15 @@ def _choose_free_name(name: Path) -> Path:
 @click.command()
 @click.option("--out", type=UserPath(path_type=Path), help="Write to this new file instead of stdout.")
 def export(out: Path | None) -> int:
-    """Export the database as JSON. Includes injections, steps, audit log, runs and campaigns; secrets are redacted."""
+    """Export the database as JSON. Includes injections, steps, audit log, runs, campaigns and session logs; secrets
+    are redacted.
+    """
     if out is None:
         run_async(query_database(_print_export, ""))
         return ExitCode.OK
     _require_new_file(out)
     counts = run_async(query_database(lambda db: _save_export(db, out), ""))
-    click.echo(f"{out}: " + ", ".join(f"{counts[table]} {table}" for table in EXPORTED_TABLES))
+    click.echo(f"{out}: " + ", ".join(f"{counts[table]} {table}" for table in (*EXPORTED_TABLES, SESSIONS_KEY)))
     return ExitCode.OK
 
 
@@ -97,14 +107,15 @@ async def _format_export(db: Database, counts: Counter[str], *, is_printed: bool
     yield json.dumps(clean_structure(header) if is_printed else header, indent=2).removesuffix("\n}")
     is_on_screen = is_printed and sys.stdout.isatty()
     with show_progress("" if is_on_screen else "exporting", await count_exported_rows(db)) as report_progress:
-        for table in EXPORTED_TABLES:
+        for table in (*EXPORTED_TABLES, SESSIONS_KEY):
+            pages = export_sessions(db) if table == SESSIONS_KEY else export_table(db, table, is_printed=is_printed)
             yield f',\n  "{table}": ['
-            async for rows in export_table(db, table, is_printed=is_printed):
+            async for rows in pages:
                 # `json` is slow at indenting. The outer list gives the rows their depth in the document.
                 text = msgspec.json.format(json.dumps([rows], check_circular=False), indent=2)
                 yield ("," if counts[table] else "") + text.removeprefix("[\n  [").removesuffix("\n  ]\n]")
                 counts[table] += len(rows)
-                report_progress(counts.total())
+                report_progress(counts.total() - counts[SESSIONS_KEY])
             yield "\n  ]" if counts[table] else "]"
     yield "\n}\n"
 

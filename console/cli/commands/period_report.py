@@ -29,7 +29,7 @@ from console.reports.weekly_email import LOOKBACK_S, WeekContext, load_week_cont
 from console.session.history.event_report import load_period_report, load_session_report
 from console.settings import get_state_dir
 from console.storage import Database
-from console.storage.session_logs import list_session_ids, read_session_log
+from console.storage.session_logs import list_session_ids, read_session_log, unpack_session_logs
 from console.util.markdown import render_page
 from console.util.safe_output import clean_line
 
@@ -172,6 +172,7 @@ def _load_period(since: str, until: str) -> tuple[EventReport, Callable[[], str]
 
 def _load_session(name: str) -> tuple[EventReport, Callable[[], str]]:
     """Return the report, and a function that builds its Markdown. Raises CommandError."""
+    run_async(query_database(unpack_session_logs))
     ids = list_session_ids(get_state_dir())
     prefix = Path(name).name.partition(".")[0]
     matches = ids[-1:] if name == "last" else [each for each in ids if prefix and each.startswith(prefix)]

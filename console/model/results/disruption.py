@@ -43,6 +43,7 @@ class AppImpact(Struct, frozen=True, kw_only=True):
     text: str
     stalled_s: float | None = None  # the longest stall; None if unknown
     total_stalled_s: float | None = None
+    is_lower_bound: bool = False  # a stall may have lasted longer than was measured
     errors: int = 0  # as counted by TiDB
 
 
@@ -70,6 +71,7 @@ class Disruption(Struct, frozen=True, kw_only=True):
     run: str = ""  # the ID of the test or experiment run that judged it
     result: str = ""  # the verdict of that test or run on this fault
     kind: str = ""  # the injected fault type
+    params: dict[str, float] = {}
     injections: tuple[str, ...] = ()
     tickets: tuple[str, ...] = ()
     lasted_s: float | None = None  # how long the cause was active; None if it was not seen to end
@@ -85,6 +87,7 @@ class Disruption(Struct, frozen=True, kw_only=True):
     effect: Effect = Effect.UNKNOWN  # on any client
     headline: str = ""  # the dashboard's large number with its caption, such as `orders down 40s`
     headline_s: float | None = None
+    is_lower_bound: bool = False  # of `headline_s`
     clients: str = ""  # the impact on all clients together
     apps: tuple[AppImpact, ...] = ()  # worst first
     blind_spots: tuple[str, ...] = ()  # what was not measured, and why
@@ -106,7 +109,7 @@ class SessionLog(Struct, frozen=True, kw_only=True):
     began_wall: float
     until_wall: float
     is_presented: bool = False  # it ran a demo, so its page hides addresses
-    app_legend: dict[str, str] = {}  # the real name of each masked app, which only the report of a period uses
+    app_legend: dict[str, str] = {}  # the real name of each masked app, which only the report of a period shows
     disruptions: tuple[Disruption, ...] = ()
 
 

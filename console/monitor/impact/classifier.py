@@ -55,7 +55,7 @@ def classify_samples(
 def _mark_unmeasured(period: ImpactPeriod, holes: Sequence[Period]) -> ImpactPeriod:
     unmeasured = tuple(clip_periods(holes, period.span))
     gaps = tuple(subtract_periods(period.gaps, unmeasured))
-    is_start_unknown = any(hole.ended == period.began for hole in holes)
+    is_start_unknown = period.is_start_unknown or any(hole.ended == period.began for hole in holes)
     return replace(period, unmeasured=unmeasured, gaps=gaps, is_start_unknown=is_start_unknown)
 
 
@@ -88,7 +88,9 @@ def _find_stall_periods(samples: Samples, source: Source, probe_stalls: Sequence
 def _build_stall_period(stall: Stall, source: Source, samples: Samples) -> ImpactPeriod:
     # A probe that passes shows no throughput, so it does not shorten a stall.
     served = () if source in (Source.PROBES, Source.APPLICATION) else stall.served
-    period = ImpactPeriod(ImpactType.STALLED, source, *stall.span, gaps=stall.gaps, served=served)
+    period = ImpactPeriod(
+        ImpactType.STALLED, source, *stall.span, gaps=stall.gaps, served=served, is_start_unknown=stall.is_start_unknown
+    )
     return replace(sum_samples(period, samples), is_ongoing=stall.span.ended >= samples[-1].ended)
 
 

@@ -129,7 +129,7 @@ def _is_raw_only(summary: ImpactSummary) -> bool:
 def format_length(period: ImpactPeriod, *, is_final: bool = True) -> str:
     """Format a period's duration, as a bound if samples are missing, or if it is ongoing and not final."""
     duration = format_outage(period.seconds)
-    if period.is_start_unknown or period.is_end_unknown or (period.is_ongoing and not is_final):
+    if period.is_lower_bound or (period.is_ongoing and not is_final):
         return f"{duration} or more"
     is_upper_bound = period.unmeasured and not period.is_ongoing
     return f"up to {math.ceil(period.seconds)}s" if is_upper_bound else duration  # Minutes could be rounded down.

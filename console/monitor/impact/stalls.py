@@ -45,6 +45,7 @@ class Stall(Struct, frozen=True):
     span: Period
     gaps: tuple[Period, ...]
     served: tuple[Period, ...] = ()  # those recoveries
+    is_start_unknown: bool = False
 
 
 def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]:

@@ -18,7 +18,7 @@ from console.model.vocabulary import FaultType
 from console.monitor.impact.apps.app_state import explain_uncounted_apps
 from console.monitor.impact.apps.app_text import list_affected, list_unaffected
 from console.monitor.impact.fault_outcome import name_side_effect
-from console.monitor.impact.headline import find_headline
+from console.monitor.impact.headline import Headline, find_app_headline, find_headline
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.stall_advice import advise_on_stall, advise_on_tso_stall
 from console.tikv.names import find_role
@@ -40,7 +40,7 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
     """Return the disruption with everything that the record says about it, as sanitized text."""
     impact = record.impact
     is_ongoing = record.is_active or impact.is_ongoing or (record.ended is None and record.running)
-    headline = find_headline(record)
+    headline = find_headline(record) or _find_lone_app_headline(impact)
     diagnosis = record.model_diagnosis if _is_unexplained(record) and record.model_diagnosis else record.diagnosis
     detected_s = None if record.before or record.detected is None else max(0.0, record.detected - record.began)
     undetected = Detection.UNKNOWN if record.before else Detection.MISSED
@@ -51,6 +51,7 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
         title=clean_line(record.title),
         round_title=clean_line(record.injections[0].title) if record.injections else "",
         kind=record.kind,
+        params=dict(record.injections[0].params) if record.injections else {},
         injections=tuple(each.id for each in record.injections),
         lasted_s=None if record.ended is None or record.before else round(max(0.0, record.ended - record.began), 1),
         is_ongoing=is_ongoing,
@@ -60,9 +61,10 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
         is_misdiagnosed=bool(record.injections) and record.is_misdiagnosed,
         cause="" if diagnosis is None else clean_line(_describe_cause(diagnosis, record), MAX_TEXT_CHARS),
         side_effects=tuple(dict.fromkeys(clean_line(name_side_effect(each)) for each in record.side_effects)),
-        effect=_evaluate_effect(record, cluster) if headline is None else Effect.AFFECTED,
+        effect=Effect.AFFECTED if headline else Effect.UNKNOWN if is_ongoing else _evaluate_effect(record, cluster),
         headline="" if headline is None else clean_line(headline.describe(is_final=not is_ongoing)),
         headline_s=None if headline is None else round(headline.period.seconds, 1),
+        is_lower_bound=headline is not None and (headline.period.is_lower_bound or headline.period.is_ongoing),
         clients="" if apps and impact.is_elsewhere else clean_line(totals, MAX_TEXT_CHARS),
         apps=apps,
         blind_spots=tuple(list_blind_spots(record, cluster)),
@@ -77,6 +79,11 @@ def list_blind_spots(record: FaultRecord, cluster: Cluster) -> Iterator[str]:
     roles = {find_role(cluster, injection.component) for injection in record.injections}
     if Role.TIDB in roles and record.impact.source not in (Source.CLIENT, Source.APPLICATION):
         yield HIDDEN_REQUESTS
+
+
+def _find_lone_app_headline(impact: ImpactSummary) -> Headline | None:
+    """The dashboard names a lone app only for a stall, but errors or latency that the totals miss are impact too."""
+    return next(filter(None, (find_app_headline(name, app) for name, app in impact.apps.items())), None)
 
 
 def _evaluate_effect(record: FaultRecord, cluster: Cluster) -> Effect:
@@ -115,10 +122,15 @@ def _list_apps(impact: ImpactSummary, *, is_final: bool) -> tuple[AppImpact, ...
                 text=clean_line(_describe_effects(app, is_final=is_final), MAX_TEXT_CHARS),
                 stalled_s=None if stalled_s is None else round(stalled_s, 1),
                 total_stalled_s=None if stalled_s is None else round(_sum_stalls(app), 1),
+                is_lower_bound=_has_open_stall(app),
                 errors=app.errors,
             )
         )
     return tuple(apps)
+
+
+def _has_open_stall(impact: ImpactSummary) -> bool:
+    return any(period.is_lower_bound or period.is_ongoing for period in impact.select(ImpactType.STALLED))
 
 
 def _sum_stalls(impact: ImpactSummary) -> float:
@@ -129,10 +141,11 @@ def _describe_effects(impact: ImpactSummary, *, is_final: bool, names_clients: b
     stall_count = len(impact.select(ImpactType.STALLED))
     latency = impact.find_longest(ImpactType.HIGH_LATENCY)
     is_latency_named = latency is not None and not (stall_count or impact.select(ImpactType.DEGRADED))
+    total = format_outage(_sum_stalls(impact)) + (" or more" if _has_open_stall(impact) else "")
     details = (
         f"high latency for {format_outage(latency.seconds)}" if latency and is_latency_named else "",
         describe_error_codes(impact.error_codes, stated_total=impact.errors),
-        f"longest of {stall_count} stalls, {format_outage(_sum_stalls(impact))} in total" if stall_count > 1 else "",
+        f"longest of {stall_count} stalls, {total} in total" if stall_count > 1 else "",
         "partly not measured" if impact.periods and not impact.is_complete else "",
     )
     effects = summarize_impact(impact, is_final=is_final, names_clients=names_clients)

@@ -7,7 +7,6 @@ Tickets add the outages that no log has, such as those from before session logs 
 from __future__ import annotations
 
 import math
-import re
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -17,7 +16,7 @@ from console.model.checks import CheckStatus
 from console.model.fault import DETACHED_OWNER, HIDDEN_NAME, InjectionState, group_by_request
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry, TicketEvent
 from console.model.results.checklist import Checklist
-from console.model.results.disruption import Detection, Disruption, Effect, Note, Origin, SessionLog
+from console.model.results.disruption import Detection, Disruption, Effect, Note, Origin
 from console.model.view import Mode
 from console.reports.comparison import name_group
 from console.reports.findings import DEMO_TYPE
@@ -66,27 +65,6 @@ def list_occurrences(histories: Iterable[History]) -> list[Occurrence]:
     return sorted(occurrences, key=lambda each: each.began_wall)
 
 
-def unmask_apps(log: SessionLog) -> SessionLog:
-    """Restore the names that a demo masked, because `app1` is another app in each session."""
-    if not log.app_legend:
-        return log
-
-    def unmask(text: str) -> str:
-        return re.sub(r"\w+", lambda word: log.app_legend.get(word[0], word[0]), text)
-
-    disruptions = (
-        replace(
-            each,
-            headline=unmask(each.headline),
-            cause=unmask(each.cause),
-            advice=unmask(each.advice),
-            apps=tuple(replace(app, name=log.app_legend.get(app.name, app.name)) for app in each.apps),
-        )
-        for each in log.disruptions
-    )
-    return replace(log, disruptions=tuple(disruptions))
-
-
 def merge_injections(
     logged: Sequence[Disruption], journal: Sequence[PastInjection], simulated_labs: set[str], now: float
 ) -> list[Disruption]:
@@ -117,11 +95,13 @@ def merge_injections(
                 kind=first.kind,
                 injections=tuple(each.id for each in request),
             )
-            best = _choose_best([view for each in request for view in views.pop(each.id, ())] or [unwatched])
+            own_views = [view for each in request for view in views.pop(each.id, ())]
+            best = replace(_choose_best(own_views or [unwatched]), params=dict(first.params))
             if best.origin is Origin.OTHER and first.owner == DETACHED_OWNER:
                 best = replace(best, origin=Origin.INJECT)
-            if best.kind == HIDDEN_NAME and not first.state.live:
-                best = replace(best, title=title, kind=first.kind)
+            if any(view.kind == HIDDEN_NAME for view in own_views):
+                is_secret = first.state.live and not first.state.stuck and now < first.expires_wall
+                best = replace(best, title=title, kind=HIDDEN_NAME if is_secret else first.kind)
             merged.append(_add_revert(best, [past_by_id[each.id] for each in request], now))
     unjournaled = {group[0].injections: group for group in views.values()}
     return merged + [_choose_best(group) for group in unjournaled.values()]
@@ -216,9 +196,10 @@ def merge_tickets(
 
 def _convert_occurrence(occurrence: Occurrence) -> Disruption:
     ticket, end = occurrence.ticket, occurrence.end
+    # All occurrences have the same fault type, but the ticket keeps only the details of the latest.
     fault = str(ticket.diagnosis.get("fault") or "")
     return Disruption(
-        title=f"{fault or ticket.symptom} {ticket.place}",
+        title=f"{fault or ticket.symptom} {ticket.place if occurrence.is_latest else ticket.component}",
         origin=Origin.NONE,
         began_wall=occurrence.began_wall,
         until_wall=ticket.last_wall if end is None else end.at_wall,
@@ -229,10 +210,10 @@ def _convert_occurrence(occurrence: Occurrence) -> Disruption:
         lasted_s=None if end is None else round(end.at_wall - occurrence.began_wall, 1),
         is_ongoing=end is None,
         diagnosed_fault=fault,
-        cause=ticket.narrative if occurrence.is_latest else "",  # A ticket keeps only its latest diagnosis.
+        cause=ticket.narrative if occurrence.is_latest else "",
         effect=Effect.AFFECTED if occurrence.is_latest and ticket.affected_apps else Effect.UNKNOWN,
         clients="" if end is None else f"according to its ticket: {end.text}",
-        advice=str(ticket.diagnosis.get("action") or ""),
+        advice=str(ticket.diagnosis.get("action") or "") if occurrence.is_latest else "",
         notes=occurrence.notes,
     )
 

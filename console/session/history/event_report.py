@@ -23,12 +23,13 @@ from console.storage.fault_times import FaultIndex, end_reverted_tickets, list_f
 from console.storage.journal import list_past_injections
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.runs import list_run_summaries
-from console.storage.session_logs import FOLDER, list_session_logs
+from console.storage.session_logs import FOLDER, list_session_logs, unpack_session_logs
 from console.storage.ticket_histories import list_histories
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.virtual_time import is_virtual_time
 
 from . import disruption_list as merging
+from . import report_masking as masking
 
 if TYPE_CHECKING:
     from console.session.parts import SessionParts
@@ -64,8 +65,9 @@ async def load_session_report(db: Database, log: SessionLog) -> EventReport:
 
 async def load_period_report(db: Database, since: float, until: float) -> EventReport:
     """Return the report of all clusters for a period in Unix seconds. Raises StorageError."""
+    await unpack_session_logs(db)
     logs, problems = await _run_blocking(lambda: list_session_logs(db.path.parent, since, until))
-    return await _load_report(db, since, until, list(map(merging.unmask_apps, logs)), problems, None)
+    return await _load_report(db, since, until, list(map(masking.unmask_apps, logs)), problems, None)
 
 
 async def _run_blocking[T](work: Callable[[], T]) -> T:
@@ -118,6 +120,10 @@ async def _load_report(
     disruptions = merging.link_runs(merged, tests, runs, {log.id: log.began_wall for log in logs})
     # A later note can still belong to a disruption, as when the console was killed before it saved its log again.
     other_notes = [note for note in merging.attach_notes(disruptions, notes) if note.at_wall < until]
+    disruptions = [masking.keep_secret(each) for each in disruptions]
+    if only is not None and only.is_presented:
+        disruptions = [masking.mask_for_audience(each, only) for each in disruptions]
+        other_notes = [masking.mask_note(note, only) for note in other_notes]
 
     if only is None:
         own_ids = {each.id for each in tests if since <= each.began_wall < until}

@@ -67,7 +67,7 @@ def build_headline_figure(headline: Headline, style: str) -> Figure:
 
 
 def _name_bound(period: ImpactPeriod) -> str:
-    if period.is_start_unknown or period.is_end_unknown:
+    if period.is_lower_bound:
         return "or more"
     return _UPPER_BOUND if period.unmeasured and not period.is_ongoing else ""
 

@@ -9,13 +9,17 @@ from console.model.application import Period
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.injections.fault_record import FaultRecord
 from console.model.observation import Observation
+from console.model.results.disruption import Disruption, Effect, Origin
 from console.model.sql.app_traffic import APPS_KIND, AppCounts, AppRound
 from console.model.sql.sql_evidence import SQL_MONITOR
 from console.monitor.impact.apps.app_impact import AppImpactLog
 from console.monitor.impact.apps.app_text import list_affected, list_down, list_unaffected
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.state import fold
+from console.session.fault_records.disruptions import add_measurements
+from console.util.structs import replace
 from tests.support.impact import measure_impact
 
 FAULT = Period(60, 80)
@@ -72,6 +76,30 @@ def summarize_small_app(rounds: dict[int, AppCounts]) -> ImpactSummary:
 def test_short_stall_of_a_small_app_is_measured_but_no_outage() -> None:
     summary = summarize_small_app({t: AppCounts(waiting=1, waited_s=t - 60) for t in range(62, 69, 2)})
     assert (summary.apps["mailer"].stalled_s, list_unaffected(summary), list_down(summary)) == (8, ["shop"], {})
+
+
+def report(summary: ImpactSummary) -> Disruption:
+    record = FaultRecord(
+        "outage", FAULT.began, injections=(), lanes=(), ended=FAULT.ended, running=False, impact=summary
+    )
+    blank = Disruption(title="", origin=Origin.NONE, began_wall=0, until_wall=0, project="lab", mode="LIVE")
+    return add_measurements(blank, record, Cluster())
+
+
+@pytest.mark.parametrize("until", [68, 80], ids=["short stall", "outage"])
+def test_stall_is_a_lower_bound_if_the_app_pauses(until: int) -> None:
+    paused = report(summarize_small_app({t: AppCounts(waiting=1, waited_s=t - 60) for t in range(62, until + 1, 2)}))
+    assert (paused.is_lower_bound, paused.apps[0].is_lower_bound) == (True, True)
+    assert "s or more" in paused.headline
+    assert "s or more" in paused.apps[0].text
+
+    steady = report(summarize(SERVED, AppCounts(waiting=1)))
+    assert (steady.headline, steady.is_lower_bound) == ("billing down 20s", False)
+
+
+def test_report_has_the_errors_of_a_lone_app_that_the_totals_miss() -> None:
+    summary = summarize(AppCounts(400), AppCounts(400, errors={"9005": 12}))
+    assert report(replace(summary, apps={"billing": summary.apps["billing"]})).effect is Effect.AFFECTED
 
 
 def test_small_app_that_waits_briefly_is_unaffected() -> None:

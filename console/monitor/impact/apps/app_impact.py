@@ -92,7 +92,7 @@ def _list_short_stalls(load: AppLoad, faults: Sequence[Period], known: Sequence[
     """Return the stalls during faults that only the floor has seen, because the app is small or pauses."""
     spans = (Period(outage.began, outage.tried_at) for outage in load.outages.unconfirmed)
     return [
-        ImpactPeriod(ImpactType.STALLED, Source.SQL_APP, *span, gaps=(span,))
+        ImpactPeriod(ImpactType.STALLED, Source.SQL_APP, *span, gaps=(span,), is_start_unknown=True)
         for span in spans
         if any(measure_overlap(span, fault) for fault in faults)
         and not any(measure_overlap(span, each.span) for each in known if each.type in _LOSS_TYPES)

@@ -1,7 +1,7 @@
 """Finds the stalls of one SQL app. Its counts are exact, so a stall needs no rate: any success ends it.
 
 Silence belongs to a stall only while the app is trying or due. An app that pauses between jobs is never known to be
-due, so only the outages that `floor.py` has found count for it.
+due, so only the outages that `floor.py` has found count for it, and their duration is a lower bound.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ def find_app_stalls(samples: Samples) -> list[Stall]:
     for silence in _list_silences(samples):
         if stalled := _select_stalled(samples, silence):
             gap = _measure_span(samples, stalled)
-            stall = Stall(_extend_to_successes(samples, stalled), (gap,))
+            has_pauses = bool(samples[stalled.start].rhythm.pause_s)
+            stall = Stall(_extend_to_successes(samples, stalled), (gap,), is_start_unknown=has_pauses)
             if any(samples[index].is_in_outage for index in stalled) or is_significant(stall, samples):
                 stalls.append(stall)
     return stalls
