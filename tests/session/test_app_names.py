@@ -278,4 +278,5 @@ def test_names_stay_text(tmp_path: Path, name: str) -> None:
     for size in SIZES:
         screen, timer = read_screen(outage.during, size)
         assert " DOWN " in screen.splitlines()[0]
-        assert re.search(f"{re.escape(name[:5])}.* down", timer)
+        subject = "worst app" if len(name) > 20 else name  # A name that does not fit is replaced, and never cut.
+        assert re.search(f"{re.escape(subject[:5])}.* down", timer)
