@@ -167,11 +167,12 @@ services:
     environment:
       <<: *no-proxy
       # Batching is disabled because some builds never reconnect to a restarted store when it is on.
-      # The key prefix is short because an encoded region boundary separates raw keys only by their first 8 bytes.
+      # An encoded region boundary separates raw keys only by their first 8 bytes, and old builds ignore `keyprefix`.
+      # `u:user` leaves two digits, in which ordered keys differ, but hashed ones hardly do.
       COMMON: >-
         -p tikv.pd=pds:2379 -p tikv.type=raw -p tikv.conncount=4 -p recordcount=20000
         -p threadcount=16 -p requestdistribution=uniform -p silence=false -p measurement.interval=1
-        -p tikv.batchsize=0 -p table=u -p keyprefix=k
+        -p tikv.batchsize=0 -p table=u -p insertorder=ordered
       TARGET: "${YCSB_TARGET:-2000}"
     entrypoint: ["/bin/sh", "-c"]
     # go-ycsb exits if it starts before PD has a leader.
@@ -189,7 +190,11 @@ services:
     restart: "no"
     stop_grace_period: 30s
     mem_limit: "${TIDB_MEMORY:-4g}"
-    depends_on: [tikv0, tikv1, tikv2]
+    # TiDB exits if no store is up within about 40s.
+    depends_on:
+      tikv0: { condition: service_healthy }
+      tikv1: { condition: service_healthy }
+      tikv2: { condition: service_healthy }
     entrypoint: ["/bin/sh", "-c"]
     command:
       - >-

@@ -20,18 +20,20 @@ def hash_number(number: int) -> int:
     return abs(value - (1 << 64) if value >= 1 << 63 else value)
 
 
-def build_key(number: int, prefix: str = DEFAULT_PREFIX) -> str:
-    """Return the key of record `number` with hashed insert order."""
-    return f"{prefix}{hash_number(number)}"
+def build_key(number: int, prefix: str = DEFAULT_PREFIX, *, is_ordered: bool = False) -> str:
+    """Return the key of record `number`. It is hashed unless the workload has `insertorder=ordered`."""
+    return f"{prefix}{number if is_ordered else hash_number(number)}"
 
 
-def find_split_keys(records: int, regions: int, prefix: str = DEFAULT_PREFIX) -> list[bytes]:
+def find_split_keys(
+    records: int, regions: int, prefix: str = DEFAULT_PREFIX, *, is_ordered: bool = False
+) -> list[bytes]:
     """Return `regions - 1` split keys at the quantiles of the record keys, each shortened as much as possible."""
     if regions <= 1:
         return []
     count = max(1, min(records, MAX_SAMPLED_KEYS))
     step = max(1, records // count)
-    keys = sorted(build_key(i, prefix) for i in range(0, step * count, step))
+    keys = sorted(build_key(i, prefix, is_ordered=is_ordered) for i in range(0, step * count, step))
     if len(keys) < regions:  # more regions than sampled keys: split the number range evenly instead
         return [f"{prefix}{i * 10**18 // regions:018d}".encode() for i in range(1, regions)]
     cuts = []

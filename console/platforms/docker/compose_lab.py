@@ -16,12 +16,12 @@ from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout
 from console.faults.scratch.start_failure import describe_start_failure
 from console.model.clients.ycsb_keys import find_split_keys
-from console.model.component import Role
+from console.model.component import Role, format_names
 from console.model.exit_codes import ExitCode
 from console.model.labs.lab_sizing import estimate_lab_memory, format_megabytes
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
-from console.platforms.docker.lab_readiness import LabStage, LabWait, find_wait
+from console.platforms.docker.lab_readiness import LabStage, LabWait, find_wait, list_idle_stores
 from console.session.live import Session
 from console.settings import get_state_dir
 from console.tikv.key_encoding import encode_key
@@ -44,15 +44,18 @@ RAW_SERVICE = "ycsb"
 STORE_SERVICE = "tikv0"
 STORES = 3
 YCSB_RECORDS = 20_000  # `recordcount` in the Compose file
-YCSB_PREFIX = "u:k"  # `table` and `keyprefix` in the Compose file
+YCSB_PREFIX = "u:user"  # `table` in the Compose file, and the key prefix that every go-ycsb build has by default
 LAYOUT_TIMEOUT_S = 60.0
+TRAFFIC_TIMEOUT_S = 40.0  # Stores update their counters every 10s.
+FIRST_SCRAPE_S = 10.0
 POLL_S = 0.5
 _CLIENT_STAGES = (LabStage.CLIENT, LabStage.LOADING, LabStage.WARM_UP)
 
 
 def list_workload_boundaries() -> list[bytes]:
     """Return encoded region boundaries that divide go-ycsb's raw keys evenly."""
-    return [encode_key(key) for key in find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES, YCSB_PREFIX)]
+    keys = find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES, YCSB_PREFIX, is_ordered=True)
+    return [encode_key(key) for key in keys]
 
 
 class _WorkloadError(Exception):
@@ -99,9 +102,17 @@ class ComposeLab:
             stopped = [each for each in await self._lab.list_instances() if each.state != "running"]
             if self._has_ycsb and [each.service for each in stopped] == [RAW_SERVICE]:
                 raise _WorkloadError(error) from error
+            if self._has_sql:
+                await self._check_containers()  # Compose says only that a store is unhealthy.
             raise ComposeError(f"{error}; {self._cleanup_hint}") from error
-        await self._wait_until_healthy()
-        await self._spread_regions(self._lab.pd)
+        await self._check_containers()
+        session = await start_session(build_options(ClusterArgs(project=self._project), read_only=True, record=False))
+        try:
+            await self._wait_until_healthy(session)
+            if await self._spread_regions(self._lab.pd) and self._has_ycsb:
+                await self._check_traffic(session)
+        finally:
+            await close_session(session, "the lab is up")
 
     def _skip_ycsb(self, error: Exception) -> None:
         self._has_ycsb = False
@@ -179,40 +190,49 @@ class ComposeLab:
                 shown_at = read_loop_time()
                 self._emit(clean_line(line.strip(), 200))
 
-    async def _wait_until_healthy(self) -> None:
+    async def _wait_until_healthy(self, session: Session) -> None:
         """Wait until the servers and the workload are ready. The timeout resets whenever the lab makes progress."""
-        await self._check_containers()
-        options = build_options(ClusterArgs(project=self._project), read_only=True, record=False)
-        session = await start_session(options)
         shown_wait: LabWait | None = None
         best_progress = (LabStage.PD_LEADER, 0)  # the furthest stage so far, and the counter within that stage
         shown_at = advanced_at = read_loop_time()
-        try:
-            while wait := find_wait(session.view().cluster):
-                await self._check_containers()
-                now = read_loop_time()
-                progress = (wait.stage, wait.done)
-                if progress > best_progress:
-                    best_progress = progress
-                    advanced_at = now
+        while wait := find_wait(session.view().cluster):
+            await self._check_containers()
+            now = read_loop_time()
+            progress = (wait.stage, wait.done)
+            if progress > best_progress:
+                best_progress = progress
+                advanced_at = now
 
-                is_new_stage = shown_wait is None or wait.stage is not shown_wait.stage
-                is_update_due = wait != shown_wait and now - shown_at >= images.PROGRESS_PERIOD_S
-                if is_new_stage or is_update_due:
-                    shown_wait = wait
-                    shown_at = now
-                    self._emit(wait.text)
+            is_new_stage = shown_wait is None or wait.stage is not shown_wait.stage
+            is_update_due = wait != shown_wait and now - shown_at >= images.PROGRESS_PERIOD_S
+            if is_new_stage or is_update_due:
+                shown_wait = wait
+                shown_at = now
+                self._emit(wait.text)
 
-                if now - advanced_at >= self._stall_s:
-                    message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}"
-                    if wait.stage in _CLIENT_STAGES:
-                        message += await self._quote_client(session)
-                    if wait.stage is LabStage.CLIENT and self._has_ycsb:
-                        raise _WorkloadError(message)
-                    raise CommandError(f"{message}; {self._cleanup_hint}", ExitCode.NOT_RUN)
-                await asyncio.sleep(POLL_S)
-        finally:
-            await close_session(session, "the lab is up")
+            if now - advanced_at >= self._stall_s:
+                message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}"
+                if wait.stage in _CLIENT_STAGES:
+                    message += await self._quote_client(session)
+                if wait.stage is LabStage.CLIENT and self._has_ycsb:
+                    raise _WorkloadError(message)
+                raise CommandError(f"{message}; {self._cleanup_hint}", ExitCode.NOT_RUN)
+            await asyncio.sleep(POLL_S)
+
+    async def _check_traffic(self, session: Session) -> None:
+        """Raise an error unless the workload reaches every store, because a demo on an idle store shows nothing."""
+        self._emit("Checking that requests reach every store")
+        since = session.view().cluster.t
+        while idle := list_idle_stores(cluster := session.view().cluster, since):
+            if cluster.t >= FIRST_SCRAPE_S and not any(store.metrics for store in cluster.stores.values()):
+                self._emit("warning: the stores serve no metrics, so it is unknown whether requests reach all of them")
+                return
+            if cluster.t - since >= TRAFFIC_TIMEOUT_S:
+                message = f"the lab is running, but {format_names(idle)} reported almost no requests from go-ycsb"
+                remedy = "run `up` again, or set YCSB_IMAGE to another build"
+                raise CommandError(f"{message}, so a fault there would show nothing; {remedy}", ExitCode.NOT_RUN)
+            await self._check_containers()
+            await asyncio.sleep(POLL_S)
 
     async def _check_containers(self) -> None:
         """Raise an error if a server or the workload has exited. Nothing in the lab restarts automatically."""
@@ -241,13 +261,13 @@ class ComposeLab:
         quoted_line = _find_last_panic_or_line(lines)
         return f"; last output: {clean_line(quoted_line, 200)}; set YCSB_IMAGE to use another go-ycsb build"
 
-    async def _spread_regions(self, pd: PdClient) -> None:
-        """Spread the workload across all stores. The lab is usable without this, so a failure is only a warning."""
+    async def _spread_regions(self, pd: PdClient) -> bool:
+        """Spread the workload across all stores, and warn if that fails. Return False if it is not allowed."""
         self._emit("Distributing regions across the stores")
         consent = await request_consent(self._lab, await self._lab.list_instances(), Writer.SPLIT)
         if consent.refusal:
             self._emit(f"warning: regions were not split, so a store fault may not affect clients ({consent.refusal})")
-            return
+            return False
         keys = [] if self._has_sql else list_workload_boundaries()
         # Otherwise PD merges the small regions again after an hour.
         response = await pd.request_any("POST", "/config", {"max-merge-region-size": 0})
@@ -257,6 +277,7 @@ class ComposeLab:
             problem = response.failure
         if problem:
             self._emit(f"warning: leaders are not balanced, so a store fault may not affect clients ({problem})")
+        return True
 
     async def _wait_for_layout(self, pd: PdClient, keys: list[bytes]) -> str | None:
         """Advance the region layout until it is complete. On timeout, return what is still pending."""

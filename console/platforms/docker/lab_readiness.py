@@ -12,6 +12,7 @@ from console.model.servers.placement import DEFAULT_REPLICAS
 from console.util.finite_number import parse_int
 
 WORKING_INTERVALS = 2  # consecutive; the first interval after the load phase may still count its last records
+MIN_TRAFFIC_SHARE = 0.1  # of all requests, for each of the three stores
 
 
 class LabStage(IntEnum):
@@ -45,6 +46,17 @@ def find_wait(cluster: Cluster) -> LabWait | None:
         if healthy < (wanted := max(role.traits.votes, len(components))):
             return LabWait(LabStage.SERVERS, f"Waiting for {role.plural}: {healthy}/{wanted} up", servers_up)
     return _find_client_wait(cluster) or _find_replica_wait(cluster)
+
+
+def list_idle_stores(cluster: Cluster, since: float) -> list[str]:
+    """Return the stores whose latest metrics do not show a fair part of the client requests after `since`."""
+    rates = {
+        name: store.metrics.rates.get("grpc_n", 0.0)
+        for name, store in cluster.stores.items()
+        if store.metrics and store.metrics.at - store.metrics.seconds >= since
+    }
+    min_rate = MIN_TRAFFIC_SHARE * sum(rates.values())
+    return [name for name in cluster.stores if rates.get(name, 0.0) <= min_rate]
 
 
 def _find_client_wait(cluster: Cluster) -> LabWait | None:

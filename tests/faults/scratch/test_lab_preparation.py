@@ -15,7 +15,7 @@ from console.faults.scratch.config_check import is_accepted
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.readiness import advance_layout
 from console.faults.scratch.start_failure import ServerExit
-from console.model.clients.ycsb_keys import build_key
+from console.model.clients.ycsb_keys import DEFAULT_PREFIX, build_key
 from console.model.labs.lab_sizing import DEFAULT_BUDGET
 from console.model.scratch import ScratchSpec
 from console.platforms.docker import images, preflight, scratch_host
@@ -154,12 +154,14 @@ def test_workload_constants_match_the_compose_file():
     table, key_prefix = YCSB_PREFIX.split(":")
 
     assert f"recordcount={YCSB_RECORDS}\n" in compose_text
-    assert f"-p table={table} -p keyprefix={key_prefix}\n" in compose_text
+    assert f"-p table={table} -p insertorder=ordered\n" in compose_text
+    assert "-p keyprefix" not in compose_text, "old go-ycsb builds ignore it"
+    assert DEFAULT_PREFIX.endswith(f":{key_prefix}")
 
 
 def test_split_keys_divide_the_workload_evenly():
     boundaries = list_workload_boundaries()
-    keys = [build_key(number, YCSB_PREFIX).encode() for number in range(YCSB_RECORDS)]
+    keys = [build_key(number, YCSB_PREFIX, is_ordered=True).encode() for number in range(YCSB_RECORDS)]
 
     keys_per_region = Counter(bisect.bisect(boundaries, key) for key in keys)
 

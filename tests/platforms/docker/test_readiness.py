@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from console.model.cluster import Cluster
+import pytest
+
+from console.model.cluster import Cluster, Store, StoreMetrics
 from console.model.observation import Observation
 from console.monitor.state.fold import fold_all
-from console.platforms.docker.lab_readiness import LabStage, find_wait
+from console.platforms.docker.lab_readiness import LabStage, find_wait, list_idle_stores
 from tests.monitor.detect.builders import Stream
 
 LATENCY_FIELDS = "OPS: 1.0, Avg(us): 900, Min(us): 1, Max(us): 1, 99th(us): 1, 99.9th(us): 1, 99.99th(us): 1"
@@ -42,3 +44,18 @@ def test_readiness_names_the_pending_step() -> None:
     # Each store reports 12 replicas. At three per region, these 36 are enough for 12 regions but not for 14.
     assert find_wait(set_region_count(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
     assert find_wait(set_region_count(working, 12)) is None
+
+
+@pytest.mark.parametrize(
+    ("rates", "since", "idle"),
+    [
+        pytest.param((600, 700, 700), 10, [], id="spread"),
+        pytest.param((0, 2, 1998), 10, ["tikv0", "tikv1"], id="all keys in one region"),
+        pytest.param((0, 0, 0), 10, ["tikv0", "tikv1", "tikv2"], id="no requests"),
+        pytest.param((600, 700, 700), 18, ["tikv0", "tikv1", "tikv2"], id="measured before the leaders moved"),
+    ],
+)
+def test_requests_must_reach_every_store(rates: tuple[int, ...], since: float, idle: list[str]) -> None:
+    metrics = {f"tikv{n}": StoreMetrics(20, {}, {"grpc_n": rate}, seconds=5) for n, rate in enumerate(rates)}
+    cluster = Cluster(21, stores={name: Store(name, metrics=each) for name, each in metrics.items()})
+    assert list_idle_stores(cluster, since) == idle
