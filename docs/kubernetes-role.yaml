@@ -13,7 +13,7 @@ rules:
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}  # reads the allow label
 - apiGroups: [chaos-mesh.org]
   resources: [podchaos, networkchaos, iochaos, stresschaos, dnschaos, timechaos]
-  verbs: [get, list, create, patch, delete]
+  verbs: [get, list, create, patch, update, delete]  # The Chaos Mesh webhook requires update for a patch.
 - {apiGroups: [chaos-mesh.org], resources: [podnetworkchaos, podiochaos], verbs: [get, patch]}  # withdraws faults that a node cannot apply
 ---
 apiVersion: rbac.authorization.k8s.io/v1

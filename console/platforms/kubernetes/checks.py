@@ -67,6 +67,10 @@ NEEDED_PERMISSIONS: tuple[Permission, ...] = (
     Permission("get", "pods/log", "cannot read client metrics or logs"),
     Permission("get", "namespaces", f"cannot read the label {to_kube_label(ALLOW_LABEL)}, so faults are not allowed"),
     *_build_chaos_permissions(_CHAOS_RESOURCES, _CHAOS_VERBS, "cannot inject this fault type"),
+    # Since 2.8.5, its webhook requires this verb for a PATCH.
+    *_build_chaos_permissions(
+        _CHAOS_RESOURCES, ("update",), "Chaos Mesh refuses to pause a fault, so reverts are slow"
+    ),
 )
 # Optional. Without these, a fault that a node cannot apply must be removed manually.
 WITHDRAWAL_PERMISSIONS = _build_chaos_permissions(

@@ -10,6 +10,7 @@ from __future__ import annotations
 from unittest import mock
 
 import pytest
+import yaml
 
 from console.experiments.runs.experiment import SessionContext
 from console.experiments.runs.harness import RunHarness
@@ -22,10 +23,12 @@ from console.model.vocabulary import Symptom
 from console.monitor.diagnose.evidence import gather_evidence
 from console.monitor.observe.record import read_record
 from console.monitor.observe.record_truth import list_injections
+from console.platforms.kubernetes.checks import ROLE_FILE
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage.journal import Journal
+from tests.support.source_copy import ROOT
 
 from .api_objects import count_objects
 from .conftest import TIMEOUT_S
@@ -244,6 +247,18 @@ async def test_missing_withdraw_permission_reports_manual_fix(session: Session, 
     assert "kubectl -n tidb edit podnetworkchaos tikv1" in refused.reason
     kube.denied.clear()
     assert [r.outcome for r in await session.operations.revert_all("the right is there")] == [Outcome.COMPLETE]
+
+
+async def test_shipped_role_can_pause_a_fault(session: Session, kube: KubeServer) -> None:
+    """The Chaos Mesh webhook requires `update` for a PATCH. Without it, a revert must delete the object and wait."""
+    role, _ = yaml.safe_load_all((ROOT / ROLE_FILE).read_text())
+    granted = {f"{verb} {each}" for rule in role["rules"] for verb in rule["verbs"] for each in rule["resources"]}
+    kube.denied.update({f"{verb} networkchaos" for verb in ("get", "create", "patch", "update", "delete")} - granted)
+    await session.operations.inject(InjectionRequest("latency", "tikv1"))
+
+    with mock.patch.object(kube.chaos, "handle_changed", wraps=kube.chaos.handle_changed) as handle_pause:
+        assert [r.outcome for r in await session.operations.revert_all("kill switch")] == [Outcome.COMPLETE]
+    handle_pause.assert_called()
 
 
 async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, kube: KubeServer) -> None:

@@ -102,11 +102,13 @@ async def test_built_in_clients_report_missing_permission(lab: KubeLab, kube: Ku
 
 
 @pytest.mark.thorough
-async def test_disk_faults_are_refused_on_arm64(lab: KubeLab, kube: KubeServer) -> None:
+@pytest.mark.parametrize(("processor", "is_refused"), [("arm64", False), ("s390x", True)])
+async def test_disk_faults_need_a_supported_processor(lab: KubeLab, kube: KubeServer, processor, is_refused) -> None:
     """The dry run targets the first store, which runs on node1."""
-    kube.processor = "arm64"
-    (refused,) = [check.message for check in await check_all(lab) if check.name == "faults" and not check.ok]
-    assert refused == ("disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64, and node1 is arm64")
+    kube.processor = processor
+    refused = [check.message for check in await check_all(lab) if check.name == "faults" and not check.ok]
+    message = "disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64 or arm64, and node1 is s390x"
+    assert refused == [message] * is_refused
 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])

@@ -356,8 +356,8 @@ class _DiskFault(ChaosFault):
     async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
         node_labels = await lab.pods.read_node_labels(target.host)
         architecture = node_labels.get(PROCESSOR_LABEL, "amd64")
-        if architecture != "amd64":
-            raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {architecture}")
+        if architecture not in ("amd64", "arm64"):
+            raise PlatformError(f"Chaos Mesh disk faults require amd64 or arm64, and {target.host} is {architecture}")
         volume = await choose_volume(lab, target)
         container = get_container_name(lab.pods.get_manifest(target.id))
         fields = {"containerNames": [container], "volumePath": volume.path, "percent": 100}

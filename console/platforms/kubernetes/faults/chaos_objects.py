@@ -46,7 +46,7 @@ _HALF_INJECTED = "Not Injected/Wait"
 _CAUSE_BY_WORDS = {
     "unable to set tcs": "the node's kernel may lack sch_netem, sch_tbf, sch_prio or sch_sfq; use `modprobe`",
     "expected docker://": "chaos-daemon expects another container runtime; `doctor --kube` prints the setting",
-    "toda": "its file system, toda, requires amd64 nodes with FUSE",
+    "toda": "its file system, toda, requires FUSE on the node, and Chaos Mesh 2.8.10 or later on arm64",
 }
 _MAX_MESSAGE_CHARS = 400
 MAX_CONFLICTS = 5

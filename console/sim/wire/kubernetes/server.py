@@ -334,6 +334,9 @@ class KubeServer:
         resource, name = parts
         value = self._find(resource, name)
         change = _read_body(wire_request)
+        if f"update {resource}" in self.denied:
+            reason = f"the user is forbidden on namespace {NAMESPACE}"
+            raise KubeRefusalError(403, "Forbidden", f'admission webhook "vauth.kb.io" denied the request: {reason}')
         if "spec" in change:
             raise KubeRefusalError(
                 403, "Forbidden", 'admission webhook "vauth.kb.io" denied the request: Cannot update chaos spec'
