@@ -20,6 +20,7 @@ from console.util.structs import replace
 from .shell_options import ShellOptions
 
 HTTP_CHECK_OPTIONS = ("--set", "proxy.health-check=http")
+DRAIN_COMMENT = "# Drain a server before you restart it: docs/cluster-test.md#restart-tidb-behind-haproxy"
 CLOSE_SESSIONS = "Make the proxy detect that, and close its sessions."
 
 
@@ -99,6 +100,7 @@ async def build_server_lines(lab: Lab) -> str:
     backends = [Backend(f"tidb{number}", address, ports[address]) for number, address in enumerate(addresses)]
     has_tls = lab.pd.tls.scheme == "https"
     lines = list_server_lines(backends, has_http_check=True, has_tls=has_tls)
+    lines.append(DRAIN_COMMENT)
     if has_tls:
         lines.append("# If TiDB sets cluster-verify-cn, each server line also needs: crt CLIENT_CERT_AND_KEY.pem")
     return "\n".join(lines) if backends else ""

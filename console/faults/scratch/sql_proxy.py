@@ -71,10 +71,11 @@ def list_server_lines(
         has_tls: The status ports use TLS. The check sends no secret, so it does not verify their certificates.
     """
     tls = " check-ssl verify none" if has_tls else ""
-    # A check of a hung server lasts `inter`. Without `fastinter`, three would exceed the 10s that an app test allows.
+    # A check of a hung server lasts 2s. Without `fastinter`, three would exceed the 10s that an app test allows.
     pace = "inter 2s fastinter 500 fall 3" if has_http_check else "inter 2000 rise 2 fall 3"
     options = pace + (" resolvers lab" if follows_dns else "")
-    lines = ["option httpchk GET /status"] if has_http_check else []
+    # A `timeout check` in `defaults`, which is 10s on Red Hat, would replace `inter`.
+    lines = ["option httpchk GET /status", "timeout check 2s"] if has_http_check else []
     for backend in backends:
         check = f"check port {backend.status_port}{tls} on-marked-down shutdown-sessions" if has_http_check else "check"
         lines.append(f"server {backend.name} {backend.sql_address} {check} {options}")

@@ -72,7 +72,7 @@ pool.on("connection", ({{ stream }}) => {{
   stream.setTimeout({READ_TIMEOUT_S * 1000}, () => stream.destroy(Error("timeout")));
 }});"""
 _PHP_TIMEOUTS = f"""\
-if (PHP_SAPI !== 'cli') {{
+if (PHP_SAPI !== 'cli' || !preg_grep('/migrat/', $_SERVER['argv'])) {{
     ini_set('mysqlnd.net_read_timeout', '{READ_TIMEOUT_S}');
 }}"""
 
@@ -95,7 +95,7 @@ DRIVER_FIXES: Mapping[SqlDriver, DriverFix] = {
         timeouts=f"connect_timeout=5&read_timeout={READ_TIMEOUT_S}&write_timeout={READ_TIMEOUT_S}",
         where="append this to the SQLAlchemy URL of the pool that serves requests",
         migrations="Run migrations with the original URL.",
-        reconnect="use `pool_pre_ping=True` in SQLAlchemy, or `ping(reconnect=True)`",
+        reconnect="use `pool_pre_ping=True` in SQLAlchemy, or connect again after an `OperationalError`",
         url_marker=r"mysql\+pymysql://",
     ),
     SqlDriver.DJANGO: DriverFix(
@@ -113,7 +113,7 @@ DRIVER_FIXES: Mapping[SqlDriver, DriverFix] = {
     SqlDriver.PHP: DriverFix(
         timeouts=_PHP_TIMEOUTS,
         where="add this before `new PDO`, because `PDO::ATTR_TIMEOUT` does not limit queries",
-        migrations="The condition exempts command-line scripts, such as migrations.",
+        migrations="The condition exempts commands such as `artisan migrate`.",
         reconnect="create a new `PDO` for each request or job",
     ),
     SqlDriver.RUBY: DriverFix(
