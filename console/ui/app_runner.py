@@ -17,6 +17,7 @@ from console.util.caches import release_cached_memory
 from console.util.installation import RESTART_MESSAGE, has_source_changed
 from console.util.output_queue import QueuedStream, queue_output
 from console.util.own_process import calculate_beat_delay, keep_large_buffers_off_heap
+from console.util.safe_output import StyledOutput
 from console.util.thread_pool import install_thread_pool
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
@@ -30,6 +31,7 @@ HANGUP_EXIT_CODE = 128 + signal.SIGHUP
 TERMINAL_CHECK_PERIOD_S = 2.0
 MEMORY_RELEASE_PERIOD_S = 300.0
 MAX_DIMENSION_DIGITS = 3
+ERASE_BELOW = "\r\x1b[J"  # Without an alternate screen, the last frame stays, and the cursor is somewhere in it.
 SCREEN_ERRORS_MESSAGE = "UI errors occurred."
 
 
@@ -95,6 +97,8 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
         code = app.shutdown.code or HANGUP_EXIT_CODE
     if is_terminal_gone(ttys):
         _redirect_to_null(ttys)
+    elif sys.stderr.isatty():
+        sys.stderr.write(StyledOutput(ERASE_BELOW))
     _print_exit_messages(app)
     return code
 

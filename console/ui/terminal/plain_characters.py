@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import codecs
+import locale
 import re
-import sys
 from collections.abc import Mapping
 
 from rich.cells import cell_len
+lazy import psutil
 
 _GLYPHS_BY_PLAIN = {
     "-": "─╌—–−╸▄",
@@ -53,9 +55,7 @@ def make_plain(text: str) -> str:
 def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
     """Return whether the terminal is known to be unable to display the UI's characters.
 
-    Under tmux and GNU screen, the locale must be UTF-8 as well, because they use it to interpret output. Python's
-    output encoding does not reveal this: in the C locale, Python enables UTF-8 mode anyway, and sets LC_CTYPE unless
-    LC_ALL is set.
+    Under tmux and GNU screen, the locale must be UTF-8 as well, because they use it to interpret output.
     """
     if not can_draw(encoding):
         return True
@@ -65,18 +65,25 @@ def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
 
 
 def _has_utf8_locale(environ: Mapping[str, str]) -> bool:
-    is_coerced = sys.flags.utf8_mode and "PYTHONUTF8" not in environ  # Python set LC_CTYPE itself.
-    names = ("LC_ALL", "LANG") if is_coerced else ("LC_ALL", "LC_CTYPE", "LANG")
-    for name in names:
-        if locale := environ.get(name):
-            return "utf8" in locale.lower().replace("-", "")
+    for name in ("LC_ALL", "LC_CTYPE", "LANG"):
+        if (value := environ.get(name)) and (name != "LC_CTYPE" or _is_inherited(name, value)):
+            return "utf8" in value.lower().replace("-", "")
     return False
 
 
+def _is_inherited(name: str, value: str) -> bool:
+    """Return whether the process started with this variable. Without a locale, Python sets LC_CTYPE (PEP 538)."""
+    return bool(psutil.Process().environ().get(name) == value)
+
+
 def can_draw(encoding: str | None) -> bool:
-    """Return whether an encoding supports the box-drawing and block characters used by the UI."""
+    """Return whether a stream's encoding and the locale support the UI's box-drawing and block characters.
+
+    Python writes UTF-8 in every locale (PEP 686), which a Latin-1 terminal garbles. The C locale says nothing about
+    the terminal.
+    """
     try:
         "".join(_GLYPHS_BY_PLAIN.values()).encode(encoding or "ascii")
+        return codecs.lookup(locale.getencoding()).name in ("utf-8", "ascii")
     except UnicodeEncodeError, LookupError:
         return False
-    return True

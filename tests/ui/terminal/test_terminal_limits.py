@@ -3,6 +3,9 @@
 tmux sets TMUX, and GNU screen sets STY. Both may set TERM to "screen", and both decode output by the locale.
 """
 
+import subprocess
+import sys
+
 import pytest
 
 from console.ui.terminal.app import is_gnu_screen
@@ -21,6 +24,20 @@ from console.ui.terminal.plain_characters import needs_ascii
 )
 def test_a_multiplexer_without_utf8_gets_ascii(environ, is_plain):
     assert needs_ascii(environ, encoding="utf-8") is is_plain
+
+
+@pytest.mark.parametrize(("variables", "is_plain"), [({"LC_CTYPE": "C.UTF-8"}, False), ({}, True)])
+def test_only_an_inherited_lc_ctype_counts(variables, is_plain):
+    """Python sets the same value if there is no locale."""
+    code = f"import os, {needs_ascii.__module__} as m; print(m.needs_ascii(os.environ, 'utf-8'))"
+    output = subprocess.check_output([sys.executable, "-c", code], env={"TMUX": "socket", **variables}, timeout=60)
+    assert output.decode().strip() == str(is_plain)
+
+
+@pytest.mark.parametrize(("encoding", "is_plain"), [("ISO-8859-1", True), ("GB18030", True), ("ANSI_X3.4-1968", False)])
+def test_a_locale_with_another_encoding_gets_ascii(monkeypatch, encoding, is_plain):
+    monkeypatch.setattr("locale.getencoding", lambda: encoding)
+    assert needs_ascii({"TERM": "xterm"}, encoding="utf-8") is is_plain
 
 
 def test_gnu_screen_is_distinguished_from_tmux():
