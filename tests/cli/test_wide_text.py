@@ -21,9 +21,12 @@ def test_wide_characters_keep_columns_aligned(capsys) -> None:
 def test_audit_log_shows_text_instead_of_escapes(capsys) -> None:
     async def add_note() -> None:
         async with open_database(get_state_dir()) as db:
-            await audit.append(db, "ann", "note", {"text": "订单没有丢失"})
+            await audit.append(db, "ann", "note", {"text": "订单没有丢失, réplica caída"})
 
     asyncio.run(add_note())
-    for command in (["audit", "list"], ["audit", "show", "1"], ["search", "丢失"]):
+    searches = [["audit", "search", word] for word in ("丢失", "CAÍDA", "cai\u0301da")]
+    for command in (["audit", "list"], ["audit", "show", "1"], ["search", "丢失"], *searches):
         assert run(command) == 0
         assert "订单没有丢失" in capsys.readouterr().out
+    run(["audit", "search", "partición"])
+    assert "订单" not in capsys.readouterr().out

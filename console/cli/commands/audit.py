@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
+import unicodedata
 from collections import deque
 from collections.abc import Sequence
 from typing import Any
@@ -28,6 +30,7 @@ from console.storage.audit_log.audit_rows import (
 from console.util.formatting import format_utc_second
 from console.util.own_process import describe_operator
 
+_UNICODE_ESCAPES = re.compile(r"(?:\\u[0-9a-f]{4}|\\\\)+")
 _last = click.option("--last", type=WholeNumber(1, 100_000), default=30, help="Maximum number of rows.")
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
@@ -105,18 +108,27 @@ async def _read_request(db: Database, seq: int) -> tuple[AuditRow, list[AuditRow
 @_json
 def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
     """List the newest rows that contain all WORDS, such as a name, ID, correlation ID or action."""
-    lowercase_words = [word.lower() for word in words]
+    folded_words = [_fold(word) for word in words]
 
     async def find_rows(db: Database) -> list[AuditRow]:
         matching_rows = deque[AuditRow](maxlen=last)
         async for rows in log.iterate_pages(db):
             for row in rows:
-                text = f"{row.actor} {row.action} {row.data}".lower()
-                if all(word in text for word in lowercase_words):
+                text = _fold(f"{row.actor} {row.action} {_unescape(row.data)}")
+                if all(word in text for word in folded_words):
                     matching_rows.append(row)
         return list(matching_rows)
 
     return _print_rows(run_async(query_database(find_rows)), as_json)
+
+
+def _unescape(data: str) -> str:
+    """Decode the escapes that stored JSON has for characters outside ASCII. A tampered row may not be valid JSON."""
+    return _UNICODE_ESCAPES.sub(lambda match: json.loads(f'"{match[0]}"'), data)
+
+
+def _fold(text: str) -> str:
+    return unicodedata.normalize("NFC", text).casefold()
 
 
 @audit.command("export")
