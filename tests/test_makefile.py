@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,6 +16,7 @@ WHEEL = "console-1-py3-none-any.whl"
 BACKEND = f"""import shutil
 def build_editable(directory, *_):
     shutil.copy("{WHEEL}", directory)
+    print("built", file=open("builds", "a"))
     return "{WHEEL}"
 """
 
@@ -65,11 +67,18 @@ def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
     assert run_make(project).endswith("started\n")
 
 
+def test_concurrent_commands_install_once(project):
+    with ThreadPoolExecutor() as pool:
+        outputs = list(pool.map(run_make, [project] * 3))
+    assert all(each.endswith("started\n") for each in outputs)
+    assert (project / "builds").read_text() == "built\n"
+
+
 def run_with_old_python(project, programs, *arguments):
     """Run `make run` on a system whose `python3` fails the version check, and that has only these other programs."""
     directory = project / "bin"
     directory.mkdir()
-    for name in ("make", "rm", "touch", "echo"):
+    for name in ("make", "rm", "touch", "echo", "find", "flock" if shutil.which("flock") else "perl"):
         (directory / name).symlink_to(shutil.which(name))
     for name, script in ({"python3": "exit 1"} | programs).items():
         (directory / name).write_text(f"#!/bin/sh\n{script}\n")
