@@ -15,11 +15,11 @@ from pathlib import Path
 from console.model.fault import LIVE_CONDITION
 from console.util.data_folder import refuse_link
 
+from .damage.salvage import insert_rows, salvage_rows
+from .damage.snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .folder import find_network_type
 from .migrations import MIGRATION_STEPS, TRANSIENT_TABLES
-from .salvage import insert_rows, salvage_rows
 from .search_index import prepare_indexes
-from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction, read_primary_code
 
 BUSY_TIMEOUT_S = 5.0

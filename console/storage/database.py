@@ -38,8 +38,8 @@ from .connection import (
     open_salvaged,
     read_check_result,
 )
+from .damage.snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .folder import FolderLock
-from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction, is_busy
 
 _REBUILT_MARK = ".rebuilt-"

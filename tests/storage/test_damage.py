@@ -18,9 +18,9 @@ from console.model.fault import InjectionEvent
 from console.storage import Database
 from console.storage.audit_log import audit
 from console.storage.connection import open_copy
+from console.storage.damage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import remember_lab, set_disarmed
-from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
 from console.util.data_folder import DATABASE_FILE
 
 from .builders import build_injection, export_tables

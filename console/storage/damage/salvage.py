@@ -16,11 +16,11 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.fault import InjectionState
+from console.storage.migrations import MIGRATION_STEPS
+from console.storage.transaction import hold_transaction
 from console.util.formatting import pluralize
 
-from .migrations import MIGRATION_STEPS
 from .snapshot import read_page_size
-from .transaction import hold_transaction
 
 _FILE_MAGIC = b"SQLite format 3\0"
 _FILE_HEADER_BYTES = 100  # at the start of the first page

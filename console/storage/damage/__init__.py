@@ -1,0 +1,1 @@
+"""Reads a database that SQLite cannot open."""
