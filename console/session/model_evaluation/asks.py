@@ -16,7 +16,7 @@ from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage, ToolCall
 from console.monitor.diagnose.llm.model_client import ModelClient, RequestRefusedError
-from console.monitor.diagnose.llm.observed_tools import run_observed_tool
+from console.monitor.diagnose.llm.observed_tools import OBSERVED_TOOLS, run_observed_tool
 from console.monitor.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.monitor.observe.record import FlightRecord
 from console.reports.incident_report import replay_observations
@@ -80,7 +80,7 @@ async def _ask(
     bundle = replace(bundle, fence=hashlib.sha256(bundle.text.encode()).hexdigest()[:FENCE_LENGTH])
     ask = Ask(pipeline.cluster.t, diagnosed.incident, diagnosed.diagnosis)
     try:
-        async for chunk in client.stream_diagnosis(bundle, FAULTS, run_tool, diagnosed.incident.id):
+        async for chunk in client.stream_diagnosis(bundle, FAULTS, run_tool, diagnosed.incident.id, OBSERVED_TOOLS):
             if isinstance(chunk, TokenUsage):
                 ask.request_tokens.append(chunk.tokens_in - ask.usage.tokens_in)
                 ask.usage = chunk

@@ -13,7 +13,7 @@ import importlib
 import json
 import os
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from itertools import combinations
 from textwrap import shorten
 from typing import Any, Protocol
@@ -244,7 +244,12 @@ class ModelClient:
         return _omit_fields(self._api.build_payload(request), self._omitted_fields)
 
     async def stream_diagnosis(
-        self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None, incident: str = ""
+        self,
+        bundle: Bundle,
+        faults: Mapping[str, Fault],
+        look: Looker | None = None,
+        incident: str = "",
+        tools: Sequence[Mapping[str, Any]] = MODEL_TOOLS,
     ) -> AsyncIterator[Chunk]:
         """Stream the narrative, then yield the validated answer.
 
@@ -265,6 +270,7 @@ class ModelClient:
         if look is not None and self.settings.looks and answer.diagnosis.confident_cause is None:
             yield Investigation(answer.diagnosis)
             request = self._build_investigation(bundle.shorten(INVESTIGATION_EVIDENCE_TOKENS), faults, answer)
+            request["tools"] = list(tools)
             look = _limit_results(look, request, self.settings.looks)
             try:
                 async for progress in self.stream_conversation(request, bundle.fence, subject, look, usage):
@@ -281,7 +287,7 @@ class ModelClient:
     def _build_investigation(
         self, bundle: Bundle, faults: Mapping[str, Fault], first: DiagnosisAnswer
     ) -> dict[str, Any]:
-        """Continue the conversation with tools. Thinking is on, because Haiku may otherwise skip tool calls."""
+        """Ask for a second answer. Thinking is on, because Haiku may otherwise skip tool calls."""
         request = self.build_request(bundle, faults)
         turns = [
             {
@@ -290,10 +296,7 @@ class ModelClient:
             },
             {"role": "user", "content": INVESTIGATION_PROMPT.format(count=self.settings.looks)},
         ]
-        return _omit_fields(request, ("thinking",)) | {
-            "messages": [*request["messages"], *turns],
-            "tools": list(MODEL_TOOLS),
-        }
+        return _omit_fields(request, ("thinking",)) | {"messages": [*request["messages"], *turns]}
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any], subject: Mapping[str, object]) -> str:
         """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""

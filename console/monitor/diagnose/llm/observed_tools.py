@@ -12,9 +12,11 @@ from console.util.safe_output import clean_line
 
 from .bundle import cut_lines, map_components
 from .history import ClusterHistory
+from .prompt import MODEL_TOOLS
 from .request_path import describe_inspection
 from .servers import describe_metric_series
 
+OBSERVED_TOOLS = tuple(each for each in MODEL_TOOLS if each["name"] in ("server_metrics", "sql_inspect"))
 MAX_RESULT_LENGTH = 1500
 MAX_RESULT_ROWS = 8
 MAX_LINE_LENGTH = 300

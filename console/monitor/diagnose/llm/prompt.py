@@ -37,7 +37,7 @@ Interpreting the evidence:
   apart, state what is measured, with a confidence below 0.6.
 - Stores send a heartbeat every 10s, and are Disconnected after 20s without one, or briefly after a PD leader change.
 - Losing a store stalls clients only if it led regions that they use, and only for an election timeout.
-- Clients are "stalled" when nothing succeeds, whether their requests hang or fail at once.
+- Clients are "stalled" when almost nothing succeeds, whether their requests hang or fail at once.
 - "Usual" values are from before the incident. TiDB metrics are summed over all servers, and statement counts include
   failures. Time spent, in seconds per second, is the mean concurrency. "Unrecorded waits" are time that no metric
   accounts for. Store request time can include lock and quota waits.

@@ -33,6 +33,7 @@ SERIES_POINTS = 4
 KIB = 1024
 MIB = KIB * KIB
 CPU = "CPU % of a core"
+SLOW_SCORE = "slow score in PD"
 _KEY_MEASUREMENTS = (CPU, "requests/s", "requests ms", "log appends ms", "statements/s", "in flight")
 # Healthy servers vary by more than `MIN_CHANGE` in these units.
 _MIN_CHANGE_BY_UNIT = {" ms": 5.0, " KiB/s": 100.0, " MiB": 100.0, CPU: 10.0}
@@ -81,7 +82,7 @@ def measure_server(name: str, cluster: Cluster, since: float = -math.inf) -> dic
         if store.metrics and store.metrics.at >= since and _is_current(store.metrics, name, cluster):
             values |= _measure_store(store.metrics, cluster)
         if store.pd:
-            values |= {"leaders": store.pd.leaders, "slow score in PD": store.pd.slow_score}
+            values |= {"leaders": store.pd.leaders, SLOW_SCORE: store.pd.slow_score}
     instance = cluster.instances.get(name)
     if instance and instance.stats and instance.stats.at >= since and instance.state == "running":
         stats = instance.stats
@@ -129,10 +130,14 @@ def _is_current(metrics: StoreMetrics, name: str, cluster: Cluster) -> bool:
 def describe_server(name: str, cluster: Cluster, history: ClusterHistory, began: float) -> Iterator[str]:
     """Yield the lines about one server. Times are relative to `began`."""
     yield f"{name_role(cluster, name)}: {'; '.join(_list_states(name, cluster, history, began))}"
+    events = [each for each in cluster.events if each.service == name and each.action in _PROCESS_EVENTS]
+    if recent := [each for each in events[-MAX_PROCESS_EVENTS:] if each.t >= began - MAX_EVENT_AGE_S]:
+        yield f"  {', '.join(_describe_event(each, began) for each in recent)}"
     now = measure_server(name, cluster, since=began)
     baseline = history.find_baseline(began, partial(measure_server, name))
     changed = _list_changed(now, baseline)[:MAX_CHANGES]
     key_labels = [] if name in cluster.members else [label for label in _KEY_MEASUREMENTS if label in now]
+    key_labels += [SLOW_SCORE] if now.get(SLOW_SCORE, 0) > 1 else []  # It stays high long after its cause.
     for labels in (changed, [label for label in key_labels if label not in changed]):
         values = [f"{label} {format_number(now[label])}{format_baseline(baseline.get(label))}" for label in labels]
         if values:
@@ -161,9 +166,6 @@ def _list_states(name: str, cluster: Cluster, history: ClusterHistory, began: fl
     if instance is not None:
         has_code = instance.exit_code is not None and instance.state == "exited"
         yield f"process {instance.state}" + (f" with code {instance.exit_code}" if has_code else "")
-        events = [each for each in cluster.events if each.service == name and each.action in _PROCESS_EVENTS]
-        if recent := [each for each in events[-MAX_PROCESS_EVENTS:] if each.t >= began - MAX_EVENT_AGE_S]:
-            yield ", ".join(_describe_event(each, began) for each in recent)
         if instance.state == "running" and instance.stats and (instance.stats.throttled_pct or 0) >= MIN_THROTTLED_PCT:
             yield "held back by its CPU quota"
     if find_role(cluster, name) in ROLE_NAMES:
@@ -216,9 +218,11 @@ def describe_metric_series(name: str, cluster: Cluster, history: ClusterHistory,
     earlier = [each for each in history.list_since(began) if each.t < cluster.t]
     step = math.ceil(len(earlier) / SERIES_POINTS) or 1
     snapshots = [*earlier[step - 1 :: step][: SERIES_POINTS - 1], cluster]
-    samples = [measure_server(name, each, since=began) for each in snapshots]
+    previous_times = [began, *(each.t for each in snapshots[:-1])]  # One scrape must not pass for several.
+    samples = [measure_server(name, each, since) for each, since in zip(snapshots, previous_times, strict=True)]
     baseline = history.find_baseline(began, partial(measure_server, name))
-    yield f"{name_role(cluster, name)} at {' '.join(f'{each.t - began:+.0f}' for each in snapshots)} (- is unmeasured)"
+    times = " ".join(f"{each.t - began:+.0f}" for each in snapshots)
+    yield f"{name_role(cluster, name)} at {times} (- is no new value)"
     changed = [label for sample in reversed(samples) for label in _list_changed(sample, baseline)]
     nonzero = sorted({label for sample in samples for label, value in sample.items() if value})
     for label in dict.fromkeys([*changed, *nonzero]):

@@ -20,6 +20,7 @@ from console.model.vocabulary import Symptom
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.llm.history import ClusterHistory
 from console.monitor.diagnose.llm.prompt import build_answer_schema, build_system_prompt
+from console.monitor.diagnose.llm.servers import describe_metric_series
 from console.util.structs import replace
 
 INCIDENT = Incident("i1", began=100.0, opened=103.0, findings=(), components=("tikv2",))
@@ -112,6 +113,14 @@ def test_metrics_from_before_the_incident_are_a_gap() -> None:
     assert "requests/s 77" in describe(101)
     assert "requests/s 77" not in describe(99)
     assert "no metrics of tikv2 since the incident began" in describe(99)
+
+
+def test_one_scrape_is_listed_once_in_a_series() -> None:
+    stores = {"tikv2": Store("tikv2", metrics=StoreMetrics(101, {}, {"grpc_n": 77}))}
+    history = ClusterHistory()
+    for t in (102, 104, 106):
+        history.add(Cluster(t, stores=stores), is_healthy=False)
+    assert "requests/s: 77 - - -" in describe_metric_series("tikv2", Cluster(108, stores=stores), history, began=100)
 
 
 def test_first_rejected_reads_are_shown_with_their_reason() -> None:
