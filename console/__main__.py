@@ -1,7 +1,5 @@
 """The entry point for `python -m console` and for the installed command."""
 
-from __future__ import annotations
-
 import sys
 
 from console.util.installation import remember_source

@@ -6,13 +6,12 @@ UI and for command output. By default, the file contains warnings and session ev
 enables debug logging.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os
 import time
 from pathlib import Path
+lazy from logging.handlers import RotatingFileHandler
 
 from console.util.correlation import get_correlation_id
 from console.util.data_folder import refuse_link
@@ -73,7 +72,6 @@ def start_logging(home: Path, *, debug: bool = False) -> None:
 
     Raises OSError with the path and the reason if the log cannot be opened. Log records are then discarded.
     """
-    from logging.handlers import RotatingFileHandler
 
     class LogFileHandler(RotatingFileHandler):
         def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802

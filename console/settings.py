@@ -4,8 +4,6 @@ The order of precedence is flags, environment variables, the config file, and th
 one-line error that names the value and its location.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
@@ -26,6 +24,11 @@ from console.model.application import (
 from console.model.clients.builtin_load import MAX_RATE, MIN_RATE
 from console.model.component import Role
 from console.util.structs import replace
+lazy from console.model.injections.abort_conditions import AbortError, parse_condition
+lazy from console.util.http.http_request import parse_url
+lazy from console.util.input import caps, text_file, toml_text
+lazy from console.util.quantity import parse_quantity
+lazy from console.util.secrets import register_credentials
 
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
@@ -231,9 +234,6 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
 
 def _check_probe_url(url: str) -> None:
     """Raise ValueError if the URL is not a valid probe URL."""
-    from console.util.http.http_request import parse_url
-    from console.util.secrets import register_credentials
-
     simulated_urls = [SIMULATED_SCHEME + kind for kind in SimulatedKind]
     if url in simulated_urls:
         return
@@ -387,8 +387,6 @@ def load_settings(path: Path | None = None, *, is_required: bool = False) -> Set
     Args:
         is_required: Fail if the user named the file and it is missing. Set this before changing a cluster.
     """
-    from console.util.input import caps, text_file, toml_text
-
     path = path or get_config_path()
     try:
         raw = text_file.read_file(path, caps.SETTINGS_FILE)
@@ -423,8 +421,6 @@ def _expand_paths(settings: Settings) -> None:
 
 def _convert_quantities(tables: dict[str, object]) -> None:
     """Convert quantities such as `"15m"` and `"2GB"` in place to numbers in each field's unit. Raises ValueError."""
-    from console.util.quantity import parse_quantity
-
     for (table, name), unit in UNIT_BY_FIELD.items():
         given_table = tables.get(table)
         entries = given_table if isinstance(given_table, list) else [given_table]
@@ -509,7 +505,6 @@ def _is_complete_application(discord: DiscordSettings) -> bool:
 def _check_abort_conditions(texts: list[str], location: str) -> None:
     if texts == SafetySettings().abort_if:
         return
-    from console.model.injections.abort_conditions import AbortError, parse_condition
 
     for text in texts:
         try:

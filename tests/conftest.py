@@ -1,7 +1,5 @@
 """Global fixtures that give each test a private state directory and hide the developer's config, keys and engine."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """Test that the architecture docs reference existing files and list all packages in layer order."""
 
-from __future__ import annotations
-
 import configparser
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A citation names a document, a recording in tests/records, or a numbered section
 such as "docs/facts/tikv.md 5.1 row 2". The checker comes first, and the tests at the end show what it accepts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Test that the examples in docstrings produce the output that they show."""
 
-from __future__ import annotations
-
 import doctest
 import importlib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""No module imports itself through others, not even under `TYPE_CHECKING` or inside a function."""
+"""No module imports itself through others, not even lazily."""
 
 from graphlib import TopologicalSorter
 

@@ -1,7 +1,5 @@
 """Test that test modules share code only through fixtures and helper modules."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

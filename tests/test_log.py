@@ -1,7 +1,5 @@
 """Test that the console log has enough detail for debugging and contains no secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Test the manual's index, links and commands."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

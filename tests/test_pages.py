@@ -1,7 +1,5 @@
 """Test that the generated manual pages are up to date."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

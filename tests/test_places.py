@@ -7,8 +7,6 @@ that look like another one, and are therefore correctly diagnosed as that one.
 A failure names the file to edit. See docs/internals/extending.md.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """Test that the Python names which the manual shows, or which running processes start, stay importable."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 import pytest

@@ -1,7 +1,5 @@
 """Pin the values in JSON output and stored data. To reword one on screen, change its label instead."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from pathlib import Path

@@ -4,8 +4,6 @@
 enforces an allowlist of skip reasons. That list has the entries "agg" ("no agg here") and "netem" ("no netem: ...").
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test that the demo images in `screenshots/` are up to date."""
 
-from __future__ import annotations
-
 import pytest
 from pytest_textual_snapshot import normalize_svg
 

@@ -3,8 +3,6 @@
 An autouse fixture points `get_config_path()` at an empty temporary file.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

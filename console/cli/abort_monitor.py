@@ -4,8 +4,6 @@ That process also injects the fault, because some conditions need a baseline fro
 own output until then.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

@@ -1,7 +1,5 @@
 """The child process of a task that the dashboard runs in the background. `suites/background.py` has the protocol."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -1,16 +1,15 @@
 """Shared helpers for commands: cluster options, sessions, output formatting, database access and errors."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from rich.cells import cell_len
 
 from console.model.exit_codes import ExitCode
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
@@ -23,6 +22,12 @@ from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 from console.util.thread_pool import install_thread_pool
 from console.util.virtual_time import run_in_virtual_time
+lazy from console.model.checks import CheckStatus, check_rollback
+lazy from console.session.live import Session
+lazy from console.session.options import SIMULATED_SQL_ZONES, SIMULATED_STORES, Options
+lazy from console.storage import Database, StorageError
+lazy from console.storage.database import open_database
+lazy from console.ui.results.result_text import preload_rendering
 
 from .missing_config import mark_config_reported, warn_about_missing_config
 from .options.option_groups import (
@@ -37,11 +42,6 @@ from .options.option_groups import (
 from .output.help_text import WholeNumber, describe_range
 from .output.progress import show_progress
 from .output.standard_streams import get_exit_decision, set_exit_code
-
-if TYPE_CHECKING:
-    from console.session.live import Session
-    from console.session.options import Options
-    from console.storage import Database
 
 MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
@@ -237,8 +237,6 @@ def read_simulated_size(
     *, sim: bool | None, stores: int | None, zones: int | None, tidb: int | None = None
 ) -> tuple[int, int]:
     """Return the number of stores and zones to simulate. Raises CommandError."""
-    from console.session.options import SIMULATED_SQL_ZONES, SIMULATED_STORES
-
     for option, count in (("--stores", stores), ("--zones", zones), ("--tidb", tidb)):
         if count and not sim:
             raise CommandError(f"{option} requires --sim", ExitCode.USAGE)
@@ -273,8 +271,6 @@ def build_options(
         brief: Set for commands that only inspect the cluster and exit. The session is not recorded, and it writes
             tickets only if no other console has the lab open.
     """
-    from console.session.options import Options
-
     if args.pd and (args.sim or args.project):
         raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
     stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones, tidb=args.tidb)
@@ -450,8 +446,6 @@ async def start_session(options: Options) -> Session:
     if options.own:
         show_waits(session)
     if options.own and not options.detached:  # A run must be able to report its results after a source change.
-        from console.ui.results.result_text import preload_rendering
-
         preload_rendering()
         preload_modules("console.reports.result_page", "console.reports.run_report")
     await session.start()
@@ -473,8 +467,6 @@ async def close_session(session: Session, reason: str) -> None:
 
     This raises nothing, so that the command still prints its own result.
     """
-    from console.model.checks import CheckStatus, check_rollback
-
     for revert in await session.close(reason):
         check = check_rollback(revert.outcome, f"{revert.kind} on {revert.component}: {revert.detail}")
         if check.status is not CheckStatus.PASS:
@@ -510,7 +502,6 @@ def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
 def _count_cells(text: str) -> int:
     if text.isascii():  # Rich is slow to import.
         return len(text)
-    from rich.cells import cell_len
 
     return cell_len(text)
 
@@ -521,9 +512,6 @@ async def query_database[T](query: Callable[[Database], Awaitable[T]], title: st
     Args:
         title: The progress line for a slow query. It must be empty if the query prints to the terminal.
     """
-    from console.storage import StorageError
-    from console.storage.database import open_database
-
     try:
         with show_progress(title):
             async with open_database(get_state_dir()) as db:

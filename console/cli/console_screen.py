@@ -1,12 +1,10 @@
 """Launches the terminal UI for the commands that show it, and handles its terminal checks, settings and theme."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from console.model.exit_codes import ExitCode
 from console.model.session.theme_names import THEME_NAMES
@@ -14,13 +12,18 @@ from console.settings import ScreenSettings, get_config_path, get_state_dir
 from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
+lazy from console.model.session.session_events import Noted
+lazy from console.model.view import DrillEntry
+lazy from console.session.crash_recovery.offline_revert import spawn_revert
+lazy from console.session.live import Session
+lazy from console.ui.app import ConsoleApp
+lazy from console.ui.keys import KILL_KEY, list_rebindable_actions
+lazy from console.ui.panes.topology_table import COLUMN_NAMES
+lazy from console.util.data_folder import refuse_link
+lazy from console.util.input import caps, text_file
 
 from .common import CommandError
 from .task_launcher import replace_process
-
-if TYPE_CHECKING:
-    from console.model.view import DrillEntry
-    from console.ui.app import ConsoleApp
 
 
 def check_screen_settings(screen: ScreenSettings) -> None:
@@ -36,9 +39,6 @@ def find_mistake(screen: ScreenSettings) -> str:
 
 
 def _iterate_mistakes(screen: ScreenSettings) -> Iterator[str]:
-    from console.ui.keys import KILL_KEY, list_rebindable_actions
-    from console.ui.panes.topology_table import COLUMN_NAMES
-
     if screen.theme and screen.theme not in THEME_NAMES:
         yield f"screen.theme: {describe_not_found('theme', screen.theme, THEME_NAMES)}"
     for column in screen.columns:
@@ -126,9 +126,6 @@ def show_console(
 
 def _show_prompt(app: ConsoleApp, text: str) -> None:
     """Show a credential plugin's output in the footer, and in full in the timeline."""
-    from console.model.session.session_events import Noted
-    from console.session.live import Session
-
     lines = [clean_line(line.strip()) for line in text.splitlines() if line.strip()]
     if lines and app.is_running:
         app.show_notice(f"login: {' '.join(lines)}", "warn", keep=app.session is None)
@@ -138,15 +135,11 @@ def _show_prompt(app: ConsoleApp, text: str) -> None:
 
 
 def _spawn_revert() -> None:
-    from console.session.crash_recovery.offline_revert import spawn_revert
-
     spawn_revert()
 
 
 def read_theme() -> str | None:
     """Return the saved theme name, or None."""
-    from console.util.input import caps, text_file
-
     try:
         return text_file.read_file(get_state_dir() / "theme", caps.SETTINGS_FILE).decode().strip() or None
     except OSError, ValueError:
@@ -155,8 +148,6 @@ def read_theme() -> str | None:
 
 def save_theme(name: str) -> None:
     """Save the theme name for the next start. Write errors are ignored."""
-    from console.util.data_folder import refuse_link
-
     try:
         get_state_dir().mkdir(parents=True, exist_ok=True, mode=0o700)
         refuse_link(get_state_dir() / "theme").write_text(name + "\n", encoding="utf-8")

@@ -3,8 +3,6 @@
 Root cannot share the directory and hand its files back, because it would then run revert plans that the user can edit.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

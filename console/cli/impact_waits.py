@@ -1,17 +1,11 @@
 """Waits before and after a watched fault, so that its client impact is measured as on the dashboard."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.clients.traffic_source import has_tidb
 from console.model.sql.app_traffic import SLOW_POLL_S
 from console.monitor.impact.apps.app_state import find_monitoring_problem
 from console.monitor.impact.thresholds import HOLD_S, MIN_BASELINE_SAMPLES
-
-if TYPE_CHECKING:
-    from console.model.injections.fault_record import FaultRecord
-    from console.model.view import View
+lazy from console.model.injections.fault_record import FaultRecord
+lazy from console.model.view import View
 
 SQL_BASELINE_S = MIN_BASELINE_SAMPLES * SLOW_POLL_S
 SQL_BASELINE_TIMEOUT_S = 20.0

@@ -1,7 +1,5 @@
 """The CLI entry point. Each command's module is imported only when the command runs, to keep startup fast."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import logging
@@ -24,6 +22,7 @@ from console.util.output_queue import queue_output
 from console.util.own_process import allow_files_for, expand_path_variables, pause_garbage_collection
 from console.util.safe_output import clean_line
 from console.util.secrets import register_environment_secrets
+lazy from console import log
 
 from .data_owner import describe_lockout, separate_root_data
 from .missing_config import warn_about_missing_config
@@ -31,6 +30,9 @@ from .options.argument_aliases import correct_order, describe_misplaced
 from .options.option_types import check_values
 from .output.stale_reports import replace_stale_reports
 from .output.standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
+lazy from .commands.run import run as command
+lazy from .options.usage_hints import describe_unknown_command, describe_unknown_option
+lazy from .output.unattended import replace_lost_watchdogs
 
 WANTS_HELP = "wants_help"  # a key of `click.Context.meta`
 _HELP_COMMANDS = ("help", "completion")
@@ -161,8 +163,6 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a command and check its values. The error for an unknown command includes a suggestion."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            from .options.usage_hints import describe_unknown_command
-
             raise click.UsageError(describe_unknown_command(args, COMMANDS, partial(self.get_command, ctx)))
         name, command, arguments = super().resolve_command(ctx, args)
         if command is not None and not ctx.resilient_parsing:
@@ -187,8 +187,6 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
 
     Without a command, opens the console on a running lab or the simulator.
     """
-    from console import log
-
     if shows_all:
         raise click.UsageError("--all applies only to help: `chaos-console help --all`")
     if ctx.invoked_subcommand == "revert":  # It also prints before and between its event loops.
@@ -202,12 +200,8 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
             raise click.UsageError(f"--debug: failed to write the log: {error}") from error
     ctx.call_on_close(warn_about_missing_config)  # A command that loads the file reports it earlier.
     if ctx.invoked_subcommand not in (*_HELP_COMMANDS, *_REPORTS_OVERDUE) and not ctx.meta.get(WANTS_HELP):
-        from .output.unattended import replace_lost_watchdogs
-
         replace_lost_watchdogs()
     if ctx.invoked_subcommand is None:
-        from .commands.run import run as command
-
         ctx.invoke(command)
 
 
@@ -266,8 +260,6 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
         _print_error(f"{name}: missing command; choose one of: {', '.join(words)} (see --help)")
         return error.exit_code
     except click.NoSuchOption as error:
-        from .options.usage_hints import describe_unknown_option
-
         _print_error(describe_unknown_option(error))
         return error.exit_code
     except click.ClickException as error:

@@ -4,8 +4,6 @@ The file may hold safety settings, so a command that can change a cluster refuse
 warns and continues, so that a typo cannot block a revert.
 """
 
-from __future__ import annotations
-
 import click
 
 from console.settings import describe_missing_config

@@ -1,7 +1,5 @@
 """Asks at the terminal whether the model may be used."""
 
-from __future__ import annotations
-
 import sys
 import textwrap
 

@@ -1,9 +1,7 @@
 """Waits until a command has observed enough of the cluster, and builds the errors for when it cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
@@ -12,13 +10,17 @@ from console.model.sql.app_traffic import MAX_ROUND_AGE_S
 from console.model.sql.sql_evidence import WINDOW_S, SqlMetric
 from console.model.vocabulary import Symptom
 from console.util.safe_output import clean_line
+lazy from console.model.clients.traffic_source import has_tidb
+lazy from console.model.cluster import Cluster
+lazy from console.model.health.cluster_level import describe_console_delay, has_fresh_answers, is_console_delayed
+lazy from console.model.health.component_health import evaluate_components, list_silent, list_unreachable
+lazy from console.model.health.membership import has_votes, is_leftover
+lazy from console.model.health.reachability import Reachability
+lazy from console.model.view import View
+lazy from console.monitor.impact.apps.app_state import AppState, evaluate_app
+lazy from console.session.live import Session
 
 from .common import CommandError
-
-if TYPE_CHECKING:
-    from console.model.cluster import Cluster
-    from console.model.view import View
-    from console.session.live import Session
 
 MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
 MAX_SQL_VERDICT_S = 15.0  # enough to confirm an outage
@@ -50,8 +52,6 @@ async def wait_until_observed(
         trusts_healthy_startup: Accept data collected while the console is still busy starting up, if it shows that all
             components are healthy. Such data is otherwise considered unreliable.
     """
-    from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.health.component_health import evaluate_components, list_silent
 
     def is_healthy(cluster: Cluster) -> bool:
         components = []
@@ -102,15 +102,11 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
 
 async def wait_for_reachability(session: Observer, timeout_s: float) -> None:
     """Wait until each unresponsive server is known to be down, or unreachable only from this host."""
-    from console.model.health.component_health import list_unreachable
-    from console.model.health.reachability import Reachability
-
     await session.wait_until(lambda: not list_unreachable(session.cluster, Reachability.UNDECIDED), timeout_s)
 
 
 async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERDICT_S) -> None:
     """On a cluster with TiDB, wait until the SQL path and its apps look healthy, or an incident is explained."""
-    from console.model.clients.traffic_source import has_tidb
 
     def is_decided() -> bool:
         cluster = session.cluster
@@ -145,8 +141,6 @@ async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERD
 
 def _are_apps_pending(session: Session) -> bool:
     """Return whether the first count of the SQL apps is due, or an app's attempts fail and no incident reports it."""
-    from console.monitor.impact.apps.app_state import AppState, evaluate_app
-
     cluster = session.cluster
     apps = cluster.apps
     if cluster.sql.login_problem or apps.latest.problem:
@@ -180,8 +174,6 @@ def list_source_errors(cluster: Cluster) -> list[str]:
 
 def _list_unobserved_stores(session: Observer) -> list[str]:
     """List the stores that PD has not reported yet, or whose status port has not been probed."""
-    from console.model.health.membership import has_votes, is_leftover
-
     cluster = session.cluster
     names = []
     for name, store in cluster.stores.items():
@@ -195,8 +187,6 @@ def _list_unobserved_stores(session: Observer) -> list[str]:
 
 def build_unobserved_failure(session: Observer) -> CommandError:
     """Build the error for a cluster that cannot be observed because the host is overloaded or a source is failing."""
-    from console.model.health.cluster_level import describe_console_delay
-
     cluster = session.cluster
     problems = list(cluster.platform_notes)
     if unobserved_stores := _list_unobserved_stores(session):

@@ -1,7 +1,5 @@
 """Connects the dashboard's task launcher to a session, and starts a demo, which needs its own session."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os
@@ -9,20 +7,20 @@ import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 
 from console.suites.shell_options import ShellOptions
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.structs import replace
+lazy from console.faults.scratch.record import read_record
+lazy from console.session.live import Session
+lazy from console.session.task_controller import Launcher
+lazy from console.suites.launcher import TaskLauncher
 
 from .common import list_platform_options
 from .options.option_groups import ClusterArgs
-
-if TYPE_CHECKING:
-    from console.session.live import Session
-    from console.session.task_controller import Launcher
 
 
 def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
@@ -30,7 +28,6 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
 
     async def load_launcher() -> Launcher:
         await asyncio.to_thread(importlib.import_module, "console.suites.launcher")
-        from console.suites.launcher import TaskLauncher
 
         return TaskLauncher(session, home, build_shell_options(args, session))
 
@@ -39,8 +36,6 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
 
 def build_shell_options(args: ClusterArgs, session: Session) -> ShellOptions:
     """Return the options for the session's cluster and load tool. They never swap a simulated and a real cluster."""
-    from console.faults.scratch.record import read_record
-
     cluster = []
     test = [] if session.load_tool is None else ["--load", session.load_tool.command.shareable]
     if session.is_embedded:

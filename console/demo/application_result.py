@@ -1,7 +1,5 @@
 """Evaluates a demo fault as `app test` would, and formats the verdict and advice."""
 
-from __future__ import annotations
-
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
 from console.model.cluster import Cluster

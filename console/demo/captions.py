@@ -1,9 +1,6 @@
 """Builds demo captions from measured results, and records the audience's guess."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from console.model.consistency import CheckState, Verdict
 from console.model.fault_types import FAULTS
@@ -13,9 +10,7 @@ from console.monitor.impact.apps.app_text import format_apps
 from console.monitor.impact.fault_outcome import FaultOutcome
 from console.util.formatting import find_nearest, pluralize
 from console.util.safe_output import clean_line
-
-if TYPE_CHECKING:
-    from console.session.live import Session
+lazy from console.session.live import Session
 
 ANSWER_FORM = ":answer KIND COMPONENT, such as :answer pause tikv1"
 

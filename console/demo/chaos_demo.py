@@ -1,7 +1,5 @@
 """Runs a demo without the UI, for plain-text output and for use from Python, and stores it as a run."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Callable

@@ -1,9 +1,6 @@
 """Manages the consistency check that runs throughout a demo, and the chapters that present it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from console.faults.safety.write_consent import suggest_config_remedy
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
@@ -11,12 +8,10 @@ from console.model.exit_codes import ExitCode
 from console.model.session.session_api import RefusedError
 from console.monitor.impact.reference_rates import is_check_in_baseline
 from console.monitor.impact.thresholds import RELEARN_S
+lazy from console.session.live import Session
 
 from .script import ScriptChapter
 from .stage import DemoStage
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 FIRST_COUNTS_TIMEOUT_S = 10.0
 WRITES_TIMEOUT_S = 45.0  # An election takes up to 20s. See docs/facts/tikv.md, section 7.4.

@@ -1,7 +1,5 @@
 """The `demo` and `tutorial` commands, and asciicast output for `demo` and `replay`."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil
@@ -10,7 +8,6 @@ import textwrap
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -46,22 +43,31 @@ from console.storage.checklists import find_recorded_checklist
 from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.experiments.runs.in_session import install_experiments
+lazy from console.model.session.session_api import SessionApi
+lazy from console.model.view import Chapter, View
+lazy from console.monitor.observe.record import FlightRecord, RecordError
+lazy from console.session.history.event_report import write_session_page
+lazy from console.session.live import Session
+lazy from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES, Options
+lazy from console.session.replay.recorded_demo import read_whole_demo
+lazy from console.settings import ApplicationSettings
+lazy from console.storage import StorageError
+lazy from console.ui.closing_card import ClosingCard
 
-if TYPE_CHECKING:
-    from console.demo.script import Script
-    from console.demo.stage import PlayOptions
-    from console.demo.tape.recording import ProgressListener, TapeFormat
-    from console.model.session.session_api import SessionApi
-    from console.model.view import Chapter, View
-    from console.monitor.observe.record import FlightRecord
-    from console.session.live import Session
-    from console.session.options import Options
-    from console.settings import ApplicationSettings
+lazy from .chaos_demo import play_and_store, store_simulated_demo, write_simulated_page
+lazy from .notes import follow_demo
+lazy from .script import Script, ScriptError, find_script, load_scripts
+lazy from .script_commands import check_commands, check_owner, describe_commands
+lazy from .sequence import check_sequence
+lazy from .stage import PlayOptions
+lazy from .tape import output_file
+lazy from .tape.recording import ProgressListener, SizeError, TapeFormat, parse_size, record_demo, record_replay
+lazy from .tape.virtual_session import FinishedDemo, play_demo
+lazy from .tutorial import Tutorial
 
-    from .tape.virtual_session import FinishedDemo
-
-    # Builds the options from the function that outputs each line of the demo.
-    PlayOptionsBuilder = Callable[[Session, Callable[[Chapter, str], None]], PlayOptions]
+# Builds the options from the function that outputs each line of the demo.
+PlayOptionsBuilder = Callable[[Session, Callable[[Chapter, str], None]], PlayOptions]
 
 
 @click.command()
@@ -71,9 +77,6 @@ def tutorial() -> int:
     options = build_options(ClusterArgs(sim=True, seed=1))
 
     async def connect() -> SessionApi:
-        from console.demo.tutorial import Tutorial
-        from console.experiments.runs.in_session import install_experiments
-
         session = await start_session(options)
         install_experiments(session, options.home)
         install_launcher(session, options.home, ClusterArgs())
@@ -86,9 +89,6 @@ def tutorial() -> int:
 
 def build_tape_format(path: Path, size: str, version: str, theme: str | None = None) -> TapeFormat:
     """Validate the asciicast options and return the format. Raises CommandError for an invalid path or size."""
-    from console.demo.tape import output_file
-    from console.demo.tape.recording import SizeError, TapeFormat, parse_size
-
     try:
         output_file.check_path(path)
         return TapeFormat(parse_size(size), int(version), theme or "chaos")
@@ -110,8 +110,6 @@ def write_replay_tape(
     speed: float,
 ) -> None:
     """Write a recording as an asciicast for `replay --record`. Raises CommandError."""
-    from .tape.recording import record_replay
-
     form = build_tape_format(path, size, version, theme)
     result = find_recorded_checklist(get_state_dir(), record.path)
     write = partial(record_replay, path, record, form, blind=blind, reveal=reveal, speed=speed, result=result)
@@ -204,8 +202,6 @@ def demo(
       chaos-console demo --record demo.cast --seed 1    save for `asciinema play`
       chaos-console demo game-day --live --record day.cast    present and record
     """
-    from console.demo.script import load_scripts
-
     if listing:
         for script in load_scripts().values():
             click.echo(f"{script.name:<18} {script.title}")
@@ -241,8 +237,6 @@ def demo(
     sessions: list[Session] = []
 
     def build_play_options(session: Session, say: Callable[[Chapter, str], None]) -> PlayOptions:
-        from console.demo.stage import PlayOptions
-
         sessions.append(session)
         return PlayOptions(say, auto=auto or not on_screen, target=target, detect_s=timeout)
 
@@ -266,9 +260,6 @@ def _choose_cluster(script: Script, cluster_args: ClusterArgs, *, is_recorded: b
 
 def _confirm_commands(script: Script, options: Options, *, is_confirmed: bool) -> None:
     """Show the script's commands, and raise CommandError unless they may run."""
-    from .script import ScriptError
-    from .script_commands import check_commands, check_owner, describe_commands
-
     if options.sim or not script.list_commands():
         return
     if options.read_only:
@@ -300,11 +291,6 @@ def _has_real_application(options: Options) -> bool:
 
 def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
     """Build the session options, using the script's simulated app unless another is set. Raises CommandError."""
-    from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES
-
-    from .script import ScriptError
-    from .sequence import check_sequence
-
     options = build_options(cluster_args, simulate=True)
     if script.needs_tidb and not options.tidb and not options.address:  # This applies only to the simulator.
         options = replace(
@@ -320,8 +306,6 @@ def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_a
 
 def _load_script(scenario: str) -> Script:
     """Load a built-in script by name, or a script file by path. Raises CommandError."""
-    from console.demo.script import ScriptError, find_script
-
     try:
         return find_script(scenario)
     except ScriptError as error:
@@ -347,8 +331,6 @@ class _LinePrinter:
 def _play_in_virtual_time(
     script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> FinishedDemo:
-    from .tape.virtual_session import play_demo
-
     return play_demo(
         script,
         1 if options.seed is None else options.seed,
@@ -366,9 +348,6 @@ def _play_simulated(
     script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> int:
     """Run the demo on a simulated cluster in virtual time. The same seed always prints the same lines."""
-    from console.demo.chaos_demo import store_simulated_demo, write_simulated_page
-    from console.storage import StorageError
-
     finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, running in virtual time")
     if options.settings.diagnose.auto == "model":
@@ -386,8 +365,6 @@ def _play_simulated(
 
 
 async def _play_in_lines(options: Options, script: Script, build_play_options: PlayOptionsBuilder) -> int:
-    from console.demo.chaos_demo import play_and_store
-
     async with run_session(options, "the demo has ended") as session:
         show_waits(session)
         click.echo(f"{session.mode.value} cluster {clean_line(session.project, 100)}")
@@ -400,9 +377,6 @@ async def _play_in_lines(options: Options, script: Script, build_play_options: P
 
 async def _write_page(session: Session) -> Path | None:
     """Write the session's report, if anything has happened. A failure is reported, and does not affect the demo."""
-    from console.session.history.event_report import write_session_page
-    from console.storage import StorageError
-
     if session.db is None or not session.list_records():
         return None
     try:
@@ -418,8 +392,6 @@ def _offer_page(page: Path | None) -> None:
 
 
 def _print_card(view: View) -> None:
-    from console.ui.closing_card import ClosingCard
-
     card = ClosingCard(view)
     if card.has_content:
         print_result(card.build_result())
@@ -444,9 +416,6 @@ def _play_on_screen(
     page: Path | None = None
 
     async def connect() -> SessionApi:
-        from console.demo.chaos_demo import play_and_store
-        from console.experiments.runs.in_session import install_experiments
-
         session = await start_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         install_launcher(session, options.home, cluster_args)
@@ -470,8 +439,6 @@ def _play_on_screen(
 
 
 def _follow_notes() -> int:
-    from console.demo.notes import follow_demo
-
     columns = shutil.get_terminal_size().columns
     on_terminal = sys.stdout.isatty()
 
@@ -505,8 +472,6 @@ def _record_tape(
     timeout: float,
     form: TapeFormat,
 ) -> int:
-    from console.demo.tape.recording import record_demo
-
     finished_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     if finished_demo.code != ExitCode.OK:
         raise CommandError(f"demo failed; no asciicast written: {_describe_failure(finished_demo)}", finished_demo.code)
@@ -524,11 +489,6 @@ def _record_session(session: Session, path: Path, form: TapeFormat, *, blind: bo
 
 def _convert_recording(session: Session, path: Path, form: TapeFormat, *, blind: bool) -> None:
     """Do what `replay --record` does with the session's recording. Raises CommandError."""
-    from console.monitor.observe.record import RecordError
-    from console.session.replay.recorded_demo import read_whole_demo
-
-    from .tape.recording import record_replay
-
     recording = session.recording
     if recording is None:
         reason = session.no_recording_reason or "another console holds the lab"

@@ -1,19 +1,14 @@
 """Adds what a demo's audience sees to the session's recording, and keeps the speaker notes current."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
 from console.model.observation import Observation
 from console.session.replay.recorded_demo import DemoStart, DemoState, list_changes, read_state
+lazy from console.session.live import Session
 
 from .notes import NotesFile
 from .script import Script
 from .stage import MAX_DEMO_S
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 MIN_PERIOD_S = 0.2  # limits the lines for a model's streamed answer
 

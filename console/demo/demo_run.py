@@ -3,8 +3,6 @@
 The demo's output lines become the run's events. The hypothesis is that the fault is detected and the cluster recovers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -4,9 +4,7 @@ A source (`DetectionSource`) is the platform, a probe, PD or the workload. Scrip
 `lanes`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from console.model.cluster import format_source
 from console.model.incidents.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, format_confidence
@@ -14,16 +12,11 @@ from console.model.incidents.incident import DetectionSource
 from console.model.injections.fault_record import FaultRecord
 from console.model.injections.user_command import COMMAND
 from console.model.vocabulary import FaultType
+lazy from console.session.live import Session
 
 from . import captions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from console.session.live import Session
-
-    from .script import ScriptChapter
-    from .stage import DemoStage
+lazy from .script import ScriptChapter
+lazy from .stage import DemoStage
 
 DIAGNOSIS_TIMEOUT_S = 60.0
 

@@ -1,18 +1,12 @@
 """The chapter that follows the leader elections after a fault."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.servers.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.monitor.impact.cluster_status import evaluate_shown_regions
 from console.util.formatting import pluralize
+lazy from console.session.live import Session
 
-if TYPE_CHECKING:
-    from console.session.live import Session
-
-    from .script import ScriptChapter
-    from .stage import DemoStage
+lazy from .script import ScriptChapter
+lazy from .stage import DemoStage
 
 LIST_TIMEOUT_S = 10.0
 LOSS_TIMEOUT_S = 3.0  # The engine may report an exit after PD has responded.

@@ -1,13 +1,10 @@
 """Runs a demo script in a session, chapter by chapter, for both the UI and plain-text output."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from console.cli import impact_waits
 from console.faults.safety.write_consent import suggest_config_remedy
@@ -41,6 +38,7 @@ from console.session.clients.application_controller import NotReadyError
 from console.session.clients.load_tool_controller import LoadToolError
 from console.suites.app.result import FaultTrial
 from console.util.structs import replace
+lazy from console.session.live import Session
 
 from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application
@@ -56,9 +54,6 @@ from .script_commands import build_command
 from .stage import MAX_DEMO_S, DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
 from .tuning_chapters import TuningChapters
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 SETTLE_S = 10.0  # How long to wait before reporting the cluster as unhealthy.
 AWAITING_REPORTS = "waiting for every server to report"

@@ -1,7 +1,5 @@
 """Shows presenter notes in a second terminal. The demo writes its current chapter to a file, which is polled."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping

@@ -1,17 +1,11 @@
 """The chapter that follows the client impact of any fault."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.apps.app_outcome import summarize_clients
+lazy from console.session.live import Session
 
-if TYPE_CHECKING:
-    from console.session.live import Session
-
-    from .script import ScriptChapter
-    from .stage import DemoStage
+lazy from .script import ScriptChapter
+lazy from .stage import DemoStage
 
 WATCH_S = 30.0  # from the injection; it outlasts a default election, and many outages end only with the revert
 SETTLED_S = 4.0  # Wait this long after recovery for further stalls, as regions elect leaders at different times.

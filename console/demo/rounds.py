@@ -1,7 +1,5 @@
 """Tracks the faults that a demo has injected, and the latest result of each revert."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from console.model.fault import ENDED_EARLY, Injection, Outcome, Revert

@@ -1,7 +1,5 @@
 """Defines and loads demo scripts: TOML files of chapters with actions, captions and presenter notes."""
 
-from __future__ import annotations
-
 import os
 import re
 from enum import StrEnum

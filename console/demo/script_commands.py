@@ -1,10 +1,7 @@
 """Shows a script's commands for confirmation, and prepares them for injection."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.faults.user_commands.shell_text import describe_unrunnable, hide_passwords
 from console.model.injections.user_command import UserCommand
@@ -13,11 +10,10 @@ from console.tikv.address import split_address
 from console.util.data_folder import can_others_write
 from console.util.own_process import describe_account
 from console.util.secrets import SQL_PASSWORD_VARIABLE
+lazy from console.session.live import Session
+lazy from console.tidb.sql_endpoint import find_sql_address
 
 from .script import SCRIPT_FOLDER, Script, ScriptChapter, ScriptError
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 SQL_VARIABLES = ("CHAOS_SQL_HOST", "CHAOS_SQL_PORT")
 _WITHHELD_VARIABLES = ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN", SQL_PASSWORD_VARIABLE, *SQL_VARIABLES)
@@ -54,8 +50,6 @@ def describe_commands(script: Script) -> str:
 
 async def build_command(session: Session, script: Script, chapter: ScriptChapter) -> UserCommand:
     """Return a chapter's command, with the session's SQL endpoint in its environment. Raises PlatformError."""
-    from console.tidb.sql_endpoint import find_sql_address
-
     environment = _build_environment(chapter)
     lab = session.actor.lab if session.actor is not None else None
     if address := await find_sql_address(lab, session.settings.sql):

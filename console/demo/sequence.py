@@ -1,7 +1,5 @@
 """Finds the chapters of a script that cannot work in their position."""
 
-from __future__ import annotations
-
 from console.model.fault import Fault
 from console.model.fault_types import FAULTS
 

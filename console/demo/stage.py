@@ -1,20 +1,15 @@
 """Displays a demo's current chapter, and waits for the presenter or the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from console.model.result_summary import ResultSummary
 from console.model.view import Chapter
+lazy from console.session.live import Session
 
 from .script import DEFAULTS_BY_ACT, ChapterAct, Script, ScriptChapter
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 DETECTION_TIMEOUT_S = 30.0  # PD can take 20s or more to detect a fault. The demo continues after this timeout.
 MAX_DEMO_S = 1e6

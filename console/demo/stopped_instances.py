@@ -1,15 +1,9 @@
 """Finds a lab's stopped instances and starts the ones that a demo needs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-
-if TYPE_CHECKING:
-    from console.session.live import Session
+lazy from console.session.live import Session
 
 CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
 

@@ -1,23 +1,16 @@
 """The chapters that measure the same outage before and after the simulated stores are tuned."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from console.model.servers.election_advice import LEASE_KEY, TICK_KEY
 from console.model.servers.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.monitor.diagnose.election_text import describe_raft_wait, format_setting
 from console.util.formatting import format_duration
+lazy from console.session.live import Session
 
 from .outage_chapter import SETTLED_S
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from console.session.live import Session
-
-    from .script import ScriptChapter
-    from .stage import DemoStage
+lazy from .script import ScriptChapter
+lazy from .stage import DemoStage
 
 TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
 OUTAGE_TIMEOUT_S = 60.0

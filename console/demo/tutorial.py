@@ -1,17 +1,12 @@
 """The interactive tutorial. Each step completes when the operator has actually performed its action."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from console.model.view import Chapter, ChapterFocus, View
-
-if TYPE_CHECKING:
-    from console.session.live import Session
+lazy from console.session.live import Session
 
 StepCheck = Callable[[View, View], bool]  # Takes the view from the start of the step and the current view.
 PRAISE_PERIOD_S = 2.5

@@ -1,7 +1,5 @@
 """Turns the final state of a run into its result: criteria, gates, blast radius, status and advice."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

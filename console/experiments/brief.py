@@ -1,7 +1,5 @@
 """Renders an experiment as a self-contained Markdown brief that another engineer can follow."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Sequence

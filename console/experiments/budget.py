@@ -1,7 +1,5 @@
 """Pure functions that calculate an experiment's cost in time, target-seconds and seconds outside the SLO."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 

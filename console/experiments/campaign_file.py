@@ -1,13 +1,12 @@
 """Validates a campaign file and expands its matrix into runs. Each problem reports its file, line and field."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
+lazy import hashlib
 
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
@@ -351,8 +350,6 @@ class _Validator:
 
 def load_campaign(path: Path) -> Campaign | list[FileProblem]:
     """Read and validate a campaign file. Raises ReadingError if it is unreadable."""
-    import hashlib
-
     document = read_document(path, "a campaign")
     try:
         digest = hashlib.sha256(text_file.read_file(path, caps.EXPERIMENT_FILE)).hexdigest()

@@ -1,7 +1,5 @@
 """Judges whether the user's load tool and app were using this cluster. `runs/client_use.py` collects the evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 
 from console.model.checks import CheckResult, CheckStatus

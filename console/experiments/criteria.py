@@ -3,8 +3,6 @@
 The metrics that criteria can refer to are defined in `criterion_metrics.py`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

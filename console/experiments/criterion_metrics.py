@@ -1,7 +1,5 @@
 """Defines the metrics that success criteria can refer to, and how each is computed from a run's data."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 

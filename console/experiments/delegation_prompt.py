@@ -5,8 +5,6 @@ text into fields, and this module interprets them. Fields that no `consume_*` ca
 so that nothing is lost. "Extension" is the console's own block in the Chaos Toolkit file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Measures what a run's faults did to the stores and to client connections."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from console.model.cluster import ClientErrorBurst, Cluster, Store

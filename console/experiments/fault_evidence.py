@@ -1,7 +1,5 @@
 """Checks that a run's faults really happened, because surviving a fault that did not proves nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import dropwhile
 

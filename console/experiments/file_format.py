@@ -1,7 +1,5 @@
 """Defines the console's extension to the Chaos Toolkit file format, and helpers that build parts of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

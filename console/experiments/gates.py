@@ -4,8 +4,6 @@ A gate that cannot be evaluated yet has the result None. At the end, when `run_e
 has not passed fails the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import PurePath
 

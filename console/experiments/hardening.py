@@ -1,7 +1,5 @@
 """Recommends changes that would reduce the impact of a fault, most urgent first."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.advice import Suggestion

@@ -6,8 +6,6 @@ it updates, so workload A sends three requests per two operations. The ratio is 
 the monitored client runs. A value that cannot be measured is reported as such and never estimated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Describes a run's client impact: the longest outage, a one-line summary, and the number of missed operations."""
 
-from __future__ import annotations
-
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, merge_periods
 from console.model.results.run_behaviour import format_number

@@ -3,14 +3,13 @@
 The other tools' formats are described in docs/facts/other-tools.md.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from msgspec import Struct, field
+lazy import yaml
 
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
@@ -185,8 +184,6 @@ def _decode_documents(text: str) -> list[tuple[Any, Any]]:
 
 def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
     """Add the line number of a YAML node and of all its descendants to `lines`, keyed by field path."""
-    import yaml
-
     if len(path) > MAX_PATH_LENGTH:
         return
     lines.setdefault(path, node.start_mark.line + 1)

@@ -3,8 +3,6 @@
 Fields may appear in any order, as a heading, as `**Name:** value`, as `- Name: value`, or as a name followed by a list.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ The clock and the cluster are accessed only through `RunContext`. The phases are
 `method_phase.py` and `recovery_phase.py`, and `analysis.py` evaluates the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

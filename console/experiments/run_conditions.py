@@ -1,7 +1,5 @@
 """Checks whether a run's measurements are reliable: the load was stable and monitoring was not degraded."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 

@@ -1,7 +1,5 @@
 """The mutable state of a run, and the `RunContext` interface through which a run uses the session."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Iterator, Mapping, Sequence

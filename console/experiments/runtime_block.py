@@ -1,7 +1,5 @@
 """Reads the hypothesis and rollback strategies from a file's `runtime` block, and applies command-line overrides."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

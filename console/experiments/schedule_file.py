@@ -1,7 +1,5 @@
 """Converts a fault schedule to an experiment file. Background faults start first, and the others run in sequence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ The result still fails and preserves the fault order. If failures are reproducib
 makes it pass. A flaky failure can make the result longer, but never wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 _Indexes = tuple[int, ...]

@@ -1,7 +1,5 @@
 """Reads the method and rollbacks of an experiment file into validated steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any

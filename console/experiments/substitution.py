@@ -1,11 +1,13 @@
 """Substitutes `${name}` variables while an experiment file is validated."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
+
+lazy from chaoslib import substitute
+lazy from chaoslib.configuration import load_configuration
+lazy from chaoslib.secret import load_secrets
 
 from console.util.input.shapes import read_mapping
 
@@ -27,7 +29,6 @@ class Substitution:
         """Return the value with variables substituted. Variables that cannot be loaded are left unchanged."""
         if not _has_variable(value):
             return value
-        from chaoslib import substitute
 
         configuration, secrets = self._values
         return substitute(value, configuration, secrets)
@@ -36,7 +37,6 @@ class Substitution:
         """Substitute variables in a title. Secrets are excluded because titles are visible to everyone."""
         if not _has_variable(value):
             return value
-        from chaoslib import substitute
 
         declared_configuration = read_mapping(self._data.get("configuration"))
         public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared_configuration.get(k))}
@@ -45,9 +45,6 @@ class Substitution:
     @cached_property
     def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """The configuration and secrets that can be loaded without running anything. chaoslib validates the rest."""
-        from chaoslib.configuration import load_configuration
-        from chaoslib.secret import load_secrets
-
         given_configuration = self._variables.get("configuration") or {}
         kept = self._variables.get("secrets") or {}
         configuration: dict[str, Any] = {}

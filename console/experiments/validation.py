@@ -1,7 +1,5 @@
 """Validates an experiment file. Each problem is a file error or a safety refusal, with its file, line and field."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

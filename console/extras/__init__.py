@@ -3,8 +3,6 @@
 Extras may import the core. The core refers to extras only by their names in `EXTRA_PARTS`, and loads them on first use.
 """
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The `Actor` class, through which a console injects and reverts every fault."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Detects storage API V2, under which TiKV rejects the console's RawKV requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Applies injections: rechecks the target, calls the platform, and verifies the effect."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Provides access to canary records by running commands in the load generator's container."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.component import Role

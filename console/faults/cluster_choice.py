@@ -1,7 +1,5 @@
 """Selects one cluster when a Compose project or namespace contains several. Clusters are identified by cluster ID."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

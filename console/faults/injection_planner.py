@@ -4,8 +4,6 @@ An `undo` is a revert plan. `kind.spec` is the catalog entry of a fault type, an
 injection of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The `FaultKind` base class, the revert plan types, and helpers shared by fault implementations."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Coroutine, Mapping, Sequence

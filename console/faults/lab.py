@@ -1,7 +1,5 @@
 """The `Lab` base class, a platform-independent interface for finding, reaching and controlling cluster instances."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import uuid

@@ -3,8 +3,6 @@
 `Actor` extends `LabControl` with injecting and reverting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection

@@ -5,8 +5,6 @@ in another Kubernetes cluster or on a host that is not in the inventory. PD micr
 every platform. These servers are named by their addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from console.model.cluster import PdStore

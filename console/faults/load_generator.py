@@ -1,7 +1,5 @@
 """Starts and stops the load generator, and reads its throughput from its log."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The interface for measuring the network from inside the cluster, where the probes only reach a proxy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Read-only PD queries about stores, members, regions and placement, used by faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus

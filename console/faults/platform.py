@@ -4,8 +4,6 @@ A platform finds clusters, provides fault implementations, and cleans up after c
 these lookup functions instead of importing a platform directly.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

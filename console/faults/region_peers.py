@@ -5,8 +5,6 @@ rest are assumed to follow the placement rules. PD ignores `limit` on those list
 list that cannot be read is reported in `RegionPeers.unread`, and is never treated as empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.model.servers.placement import RegionPeers, RegionVoters

@@ -1,7 +1,5 @@
 """An in-memory view of the injections in the journal, and of the calls and reverts running in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks that this host can connect to the ports that the guard probes, for `doctor`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from urllib.parse import urlsplit

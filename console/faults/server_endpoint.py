@@ -1,7 +1,5 @@
 """Resolves the endpoints that the console's clients use to connect to a lab's stores and PD members."""
 
-from __future__ import annotations
-
 from console.model.platform import PlatformError
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT, STORE_PORT

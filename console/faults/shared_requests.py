@@ -1,7 +1,5 @@
 """The request cache and cleanup tasks of a `Lab`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Reads where a store keeps its Raft log and its data, which may be on different disks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Reads and changes store settings, and reads store metrics, through the TiKV status port."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any

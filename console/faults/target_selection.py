@@ -21,8 +21,6 @@ An instance is eligible if the fault can target its role. Random selection is re
 give the same targets.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reports what the cluster's PD and TiKV versions lack, for `doctor`."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.faults.versions import list_limitations

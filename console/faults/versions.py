@@ -3,8 +3,6 @@
 Parsers accept the response formats of all supported releases, so only behavior depends on a version number.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ It hosts a `RevertLoop`. It survives the terminal closing, the end of a CI job a
 the platform, and exits when nothing is unfinished. On SIGTERM, it reverts every fault first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -14,6 +12,7 @@ import signal
 import sys
 import time
 from pathlib import Path
+lazy import argparse
 
 from console.model.fault import DETACHED_OWNER
 from console.settings import Settings, SettingsError, load_settings
@@ -162,8 +161,6 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
 
 def main(words: list[str]) -> None:
     """Run the watchdog process until nothing is left to revert."""
-    import argparse
-
     parser = argparse.ArgumentParser(prog="chaos-console watchdog")
     for name in ("--database", "--docker-host", "--project", "--lab"):
         parser.add_argument(name, required=True)

@@ -1,7 +1,5 @@
 """The cause of a problem in a result, and its fix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Data types for the user's app: probe results, verify command results and accumulated state."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Named checks that pass, fail or are unknown, the rule that merges them, and the checks that every run shares."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 Fields named `t`, `at` and `since` are seconds on the session clock. Mappings are never mutated after construction.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from types import MappingProxyType

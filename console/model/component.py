@@ -1,7 +1,5 @@
 """Defines component roles and the sort order of component names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Data types for the consistency check: client operations, verdicts and the state of a running check."""
 
-from __future__ import annotations
-
 import math
 import re
 from enum import StrEnum

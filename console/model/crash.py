@@ -1,7 +1,5 @@
 """Data types for server crashes and shutdowns, derived from logs and exit codes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

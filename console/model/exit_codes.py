@@ -1,7 +1,5 @@
 """Command-line exit codes. They are listed in `--help`, and scripts may rely on them."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

@@ -1,7 +1,5 @@
 """Data types for experiment definitions, measurements and results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, NamedTuple

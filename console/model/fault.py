@@ -1,7 +1,5 @@
 """Data types for fault definitions, injection requests, injections and revert results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum, StrEnum

@@ -1,7 +1,5 @@
 """The types for measurement sources and periods of client impact."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from enum import StrEnum

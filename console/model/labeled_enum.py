@@ -1,7 +1,5 @@
 """The base class for values that are both serialized and displayed."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Self
 

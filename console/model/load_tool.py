@@ -1,7 +1,5 @@
 """The state of the user's load tool (`--load`). Its throughput is in `Cluster.workload`."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct

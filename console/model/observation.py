@@ -3,8 +3,6 @@
 See docs/reference/recording-format.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Any

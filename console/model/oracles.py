@@ -1,7 +1,5 @@
 """Data types for oracles, the cluster invariants that a consistency check can test in addition to client history."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct, field

@@ -4,8 +4,6 @@ Each platform is a module or package in `console/platforms`. Platforms are loade
 import one directly.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The verdict of a result or of one of its rows, with the client impact, the data check and the advice."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec import Struct

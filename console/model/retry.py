@@ -1,7 +1,5 @@
 """Repeats a request after a transient failure, with bounded exponential backoff."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

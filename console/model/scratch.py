@@ -1,7 +1,5 @@
 """Specifies and validates scratch labs, the disposable clusters that the console creates."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

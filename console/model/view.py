@@ -1,7 +1,5 @@
 """Immutable session snapshots, which the UI, `status --json` and screenshots render."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

@@ -3,8 +3,6 @@
 The enum values are stored in recordings, reports and the database. To add one, see docs/internals/extending.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Flag, StrEnum, auto
 from functools import cache

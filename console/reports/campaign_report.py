@@ -1,7 +1,5 @@
 """Builds a campaign's Markdown report and determines its overall exit code."""
 
-from __future__ import annotations
-
 import shlex
 import statistics
 from collections.abc import Callable, Mapping, Sequence

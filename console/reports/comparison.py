@@ -1,7 +1,5 @@
 """Lays out the comparison of cluster tests or app tests as table cells and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The content of a report on faults and outages, with the wording that its Markdown and HTML forms share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Draws the faults, outages and findings of a period or a session in the sign-off layout."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from xml.etree.ElementTree import Element
 

@@ -3,8 +3,6 @@
 The archive is saved locally and never uploaded.
 """
 
-from __future__ import annotations
-
 import getpass
 import io
 import ipaddress

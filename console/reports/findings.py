@@ -1,7 +1,5 @@
 """Derives findings from tests, experiments and disruptions, and decides which of them a rerun has shown to be fixed."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Summarizes a period's unplanned incidents: duration, impact, cause, response times and lessons learned."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Reanalyzes a recording to report one incident's detection times, diagnosis and client impact."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec import Struct

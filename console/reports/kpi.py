@@ -3,8 +3,6 @@
 Injected faults do not count as downtime or as incidents. This module does no I/O.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence

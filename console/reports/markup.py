@@ -3,8 +3,6 @@
 Building trees instead of strings ensures that untrusted text is never interpreted as markup.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from itertools import groupby

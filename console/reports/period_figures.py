@@ -3,8 +3,6 @@
 Minutes affected by an injected fault are excluded from the latency KPIs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from statistics import fmean, median

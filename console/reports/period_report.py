@@ -3,8 +3,6 @@
 The report's text calls an `UnplannedOutage` an incident.
 """
 
-from __future__ import annotations
-
 import datetime
 import math
 from collections import Counter

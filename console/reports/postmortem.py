@@ -4,8 +4,6 @@ The draft is blameless, so it describes actions without naming people. Anything 
 note is listed as an open question.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from string.templatelib import Template
 

@@ -1,7 +1,5 @@
 """Draws a result document as HTML: the verdict, a table with the failures first, the advice, and small charts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from xml.etree.ElementTree import Element
 

@@ -1,7 +1,5 @@
 """Renders results as a self-contained HTML page with verdict, chart and timeline, and no scripts or external files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from importlib.resources import files
 from itertools import groupby

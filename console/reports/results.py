@@ -1,7 +1,5 @@
 """Collects the results of a command that runs experiments, and exports them as JUnit XML with one suite per run."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Sequence

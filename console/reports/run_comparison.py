@@ -3,8 +3,6 @@
 Each row's `better` is True if the second series is better, False if it is worse, and None if neither can be said.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Draws SVG charts of a run: throughput over time, the fault period, the health level and event markers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby, pairwise

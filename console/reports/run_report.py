@@ -1,7 +1,5 @@
 """Builds the Markdown report of an experiment run."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from string.templatelib import Template

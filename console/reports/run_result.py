@@ -1,7 +1,5 @@
 """Builds the result document of a stored experiment or demo run."""
 
-from __future__ import annotations
-
 import re
 import statistics
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 It goes from the verdict to the setup, the scenarios and what remains unknown. Warnings and commands come last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from xml.etree.ElementTree import Element
 

@@ -5,8 +5,6 @@ logarithmic scale, both have the same spread. A rank test cannot be used, becaus
 p-value below 0.1.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

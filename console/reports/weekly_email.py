@@ -1,7 +1,5 @@
 """Builds the weekly summary as an RFC 5322 email with plain text, HTML and a chart, to send or save as `.eml`."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from collections.abc import Sequence
@@ -11,6 +9,7 @@ from email.utils import format_datetime, make_msgid
 from string.templatelib import Template
 
 from msgspec import Struct
+lazy from markdown_it import MarkdownIt
 
 from console.model.experiment import Status
 from console.model.incidents.ticket import TicketState
@@ -179,8 +178,6 @@ def build_email(
     context: WeekContext | None = None,
 ) -> EmailMessage:
     """Build the email. The sender and recipient are left empty for a mail client to fill in."""
-    from markdown_it import MarkdownIt
-
     message = EmailMessage(policy=SMTP)
     message["Subject"] = build_subject(figures)
     message["Date"] = format_datetime(datetime.datetime.fromtimestamp(figures.until, datetime.UTC))

@@ -1,7 +1,5 @@
 """Polls the TiDB servers for the traffic of each app."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

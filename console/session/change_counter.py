@@ -1,7 +1,5 @@
 """Counts session changes and lets tasks wait for them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

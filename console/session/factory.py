@@ -1,7 +1,5 @@
 """Opens sessions by locating the cluster, its platform and its permissions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime
@@ -33,6 +31,8 @@ from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use
 from console.tikv.tls import TlsError
 from console.util.structs import replace
 from console.util.virtual_time import is_virtual_time
+lazy from console.sim.physics.world import World
+lazy from console.sim.server import SimServer
 
 from .crash_recovery.lab_supervisor import LabSupervisor, LeaseHeldError
 from .history.flight_recorder import Recording
@@ -42,6 +42,9 @@ from .live import Session
 from .options import Options
 from .resources import SessionResources
 from .wiring import build_session
+lazy from .simulation.cluster import adapt_settings, build_cluster_spec, connect_world, list_simulator_options
+lazy from .simulation.in_process import run_clients_in_process
+lazy from .simulation.virtual import SETTLE_S, attach_world, build_world_lab, keep_advancing
 
 
 async def open_session(options: Options, report_wait: Callable[[str], None] | None = None) -> Session:
@@ -232,11 +235,6 @@ async def _open_pd_only(options: Options) -> Session:
 
 
 async def _open_in_virtual_time(options: Options) -> Session:
-    from console.sim.physics.world import World
-
-    from .simulation.cluster import adapt_settings, build_cluster_spec, list_simulator_options
-    from .simulation.virtual import SETTLE_S, attach_world, build_world_lab, keep_advancing
-
     # A whole number of seconds keeps the rounding of timestamps, and so the result, independent of the start time.
     spec = replace(build_cluster_spec(options), epoch=int(time.time()) - SETTLE_S)
     lab = build_world_lab(World(spec), is_stored=True)
@@ -253,11 +251,6 @@ async def _open_in_virtual_time(options: Options) -> Session:
 
 
 async def _open_simulated(options: Options, fallback_reason: str) -> Session:
-    from console.sim.physics.world import World
-    from console.sim.server import SimServer
-
-    from .simulation.cluster import adapt_settings, build_cluster_spec, connect_world, list_simulator_options
-
     platform = choose_platform(options.wanted_address)
     spec = build_cluster_spec(options)
     kube = options.address.startswith(KUBE_SCHEME)
@@ -296,8 +289,6 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     session.resources.simulator_options = list_simulator_options(options)
     connect_world(session.resources, call_world, server.run_in_world)
     if spec.tidb:
-        from .simulation.in_process import run_clients_in_process
-
         run_clients_in_process(session.resources)
     if fallback_reason:
         session.why_simulated = fallback_reason

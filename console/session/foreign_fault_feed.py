@@ -1,7 +1,5 @@
 """Polls the fault markers for a session's view. They are not observations, so detection never sees them."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.faults.other_users.foreign_faults import list_foreign_faults

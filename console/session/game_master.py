@@ -4,8 +4,6 @@
 the fault is reverted.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Collection, Sequence
 

@@ -1,7 +1,5 @@
 """Passes each observation through recording, folding and detection, then acts on incident changes."""
 
-from __future__ import annotations
-
 from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
 from console.model.incidents.incident import Incident

@@ -1,7 +1,5 @@
 """Collects the data for the details screen: an instance's platform description, log tail and recent usage."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping

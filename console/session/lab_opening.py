@@ -1,7 +1,5 @@
 """Finds the lab that the options specify and opens an actor for it, without importing the full session."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import uuid

@@ -1,7 +1,5 @@
 """Defines the order in which a session starts its background tasks and shuts down its parts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

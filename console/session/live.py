@@ -1,7 +1,5 @@
 """The live session, which observes a real or simulated cluster, provides views and injects faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The guard uses only the cluster snapshot, so it is as strict here as in a full session.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """User operations on a session's cluster: inject, revert, arm and control the workload. Each one emits events."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Coroutine, Sequence

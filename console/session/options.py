@@ -1,7 +1,5 @@
 """Session options. They are in a separate module so that the first frame does not wait for the session's imports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from msgspec import Struct, field

@@ -1,7 +1,5 @@
 """Holds the parts of a session, and the operations that its lifecycle, ingestion and view code share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from console.faults.actor import Actor

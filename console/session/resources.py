@@ -1,11 +1,9 @@
 """The dependencies and configuration of a session, which are chosen when it is opened."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import msgspec
 
@@ -22,12 +20,10 @@ from console.settings import ApplicationSettings, Settings, get_state_dir
 from console.storage import Database
 from console.workloads.builtin.config import LoadConfig, start_load_process
 from console.workloads.consistency.config import CheckConfig, RunningClient, start_check_process
+lazy from console.workloads.app.probes import Application
 
 from .crash_recovery.lab_supervisor import LabSupervisor
 from .history.flight_recorder import Recording
-
-if TYPE_CHECKING:
-    from console.workloads.app.probes import Application
 
 
 class Experiments(Protocol):

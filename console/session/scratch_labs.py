@@ -4,8 +4,6 @@ A temporary lab is also removed if its console dies. When run as a module, this 
 console to exit and then removes the lab.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

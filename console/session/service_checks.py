@@ -4,8 +4,6 @@ The requests run in parallel with a timeout, and send no data. The time of each 
 directory, so it persists across sessions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -16,6 +14,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from msgspec import Struct
+lazy import apprise
 
 from console.model.session.listed_rows import ServiceState, ServiceStatus
 from console.session.diagnosis.model_gate import ModelGate
@@ -168,7 +167,6 @@ def _find_mail_server(routes: Sequence[str]) -> str:
     mail_routes = [route for route in routes if route.startswith(("mailto:", "mailtos:"))]
     if not mail_routes:
         return ""
-    import apprise
 
     service = apprise.Apprise.instantiate(mail_routes[0], suppress_exceptions=True)
     host = getattr(service, "smtp_host", "")

@@ -1,7 +1,5 @@
 """Dispatches session events to sinks, and defines the recording and log sinks. A failing sink never affects others."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Hides SQL user names, database names and the endpoint's address from a demo's audience."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Mapping

@@ -1,14 +1,11 @@
 """Probes the SQL endpoint and polls the apps. During a SQL incident, it also probes each server and inspects TiDB."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib
 import os
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -42,13 +39,14 @@ from console.tidb.sql_endpoint import find_sql_address
 from console.util.safe_output import clean_line
 from console.util.secrets import SQL_PASSWORD_VARIABLE
 from console.util.structs import replace
+lazy from console.tidb.login_history import LoginHistory
+lazy from console.tidb.sql_access import SqlAccess
+lazy from console.tidb.sql_pool import SqlSession
+lazy from console.tidb.sql_probe import find_server_address
 
 from .resources import SessionResources
 from .sql_schedule import InspectionSchedule, LoginSchedule, choose_topics
-
-if TYPE_CHECKING:
-    from console.tidb.sql_access import SqlAccess
-    from console.tidb.sql_pool import SqlSession
+lazy from .app_poller import AppPoller
 
 PROBE_PERIOD_S = 1.5
 GREETING_PERIOD_S = 2.0
@@ -98,9 +96,6 @@ class SqlMonitor:
         return self._build_access(DIRECT_LOGINS, is_separate=True) if self.endpoint else self._access
 
     def _build_access(self, history_key: str, *, is_separate: bool) -> SqlAccess:
-        from console.tidb.login_history import LoginHistory
-        from console.tidb.sql_access import SqlAccess
-
         pd = self._sources.pd if self._lab is None else self._lab.pd
         if self._lab is not None and self._lab.connect_simulated_sql is not None:
             return SqlAccess(self._settings, pd, self._lab.connect_simulated_sql)
@@ -128,8 +123,6 @@ class SqlMonitor:
             await self._access.close()
 
     async def _poll_apps(self) -> None:
-        from .app_poller import AppPoller
-
         endpoint = await self._find_endpoint()
         if not endpoint and self._lab is None:
             return
@@ -278,8 +271,6 @@ class SqlMonitor:
         return await self._access.read_greeting(address) if address else ConnectResult.SILENT
 
     async def _find_address(self, name: str) -> str:
-        from console.tidb.sql_probe import find_server_address
-
         if self._lab is None:
             server = self._resources.pipeline.cluster.sql_servers.get(name)
             return server.address if server else ""

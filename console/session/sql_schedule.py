@@ -1,7 +1,5 @@
 """Decides when SQL monitoring logs in, and which queries it runs, so that it adds as little load as possible."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.sql.app_traffic import AppRound

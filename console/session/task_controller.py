@@ -1,7 +1,5 @@
 """The session's side of the task launcher, which `console/suites` implements."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Builds a session's timeline by merging logged events with the events of the fault records."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence

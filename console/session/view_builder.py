@@ -1,7 +1,5 @@
 """Builds the immutable `View` of a live session, which the UI and commands read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """Creates the parts of a session and connects them."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.incidents.diagnosis import DiagnosisRun
 from console.model.observation import Observation

@@ -1,7 +1,5 @@
 """Simulates a client application that places orders. Each order gets a timestamp from PD and writes to a region."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -8,8 +8,6 @@ Example::
     server.close()
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import concurrent.futures

@@ -1,7 +1,5 @@
 """Converts `--set` values to the settings that the simulator models."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.model.scratch import HEALTH_CHECK_KEY, PROXY_SCOPE, ScratchSpec, ScratchSpecError, parse_setting

@@ -1,7 +1,5 @@
 """Simulates a SQL app that inserts orders through a connection pool, correctly or with a common mistake."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiomysql

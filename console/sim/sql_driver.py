@@ -1,9 +1,9 @@
 """Connects asyncio clients to the simulated SQL layer, with the part of aiomysql's interface that the console uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, Self
+
+lazy import aiomysql
 
 from console.sim.physics.sql.errors import SqlError
 from console.sim.physics.sql.session import CONSOLE_LOGIN, Login, TidbSession
@@ -49,6 +49,4 @@ async def _run_as_driver[T](run: WorldRunner, start: Callable[[World], Coroutine
     try:
         return await run(start)
     except SqlError as error:
-        import aiomysql  # A cluster without TiDB starts faster without it.
-
         raise aiomysql.OperationalError(*error.args) from error

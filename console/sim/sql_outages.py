@@ -1,7 +1,5 @@
 """The SQL outages that the simulator can stage in place of a demo script's command."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.sql.sql_causes import SqlCause

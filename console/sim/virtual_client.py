@@ -4,8 +4,6 @@ Each request is a coroutine driven by the world's timeline. Requests use their o
 the simulation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import cache, partial
 from typing import Any, TypedDict, cast

@@ -1,7 +1,5 @@
 """Stores the advisor's questions and answers by ticket, along with their model cost."""
 
-from __future__ import annotations
-
 import time
 
 from msgspec import Struct

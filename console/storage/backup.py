@@ -1,7 +1,5 @@
 """Backs up the database and the session logs to one SQLite file, and exports them with secrets redacted."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -3,8 +3,6 @@
 An attempt's row is updated both before and after it runs.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Mapping

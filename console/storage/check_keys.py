@@ -1,7 +1,5 @@
 """Tracks the keys written by consistency checks. A row exists from before the first write until cleanup is done."""
 
-from __future__ import annotations
-
 from console.util.host_identity import ProcessIdentity, identify_this_process
 
 from .database import Database

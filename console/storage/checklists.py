@@ -1,7 +1,5 @@
 """Stores the checklists of finished tests in the data directory, one JSON file each."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

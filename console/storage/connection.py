@@ -3,8 +3,6 @@
 All functions block. A connection may be opened in one thread and used in another, but never concurrently.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

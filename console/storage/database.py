@@ -8,8 +8,6 @@ The rebuild is crash-safe. Before the old file is moved, the new one is fully wr
 complete. After a crash, the next process to open the database can therefore finish the replacement.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

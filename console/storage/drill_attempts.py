@@ -1,7 +1,5 @@
 """Stores drill attempts and their scores."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

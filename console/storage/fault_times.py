@@ -1,7 +1,5 @@
 """Queries past injections in the journal for their timing, and links them to the tickets that they caused."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

@@ -5,8 +5,6 @@ directory itself is locked so that locking also works on a full disk. `is_in_use
 directory. For network file systems, see docs/facts/platforms.md 3.1.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

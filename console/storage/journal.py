@@ -3,8 +3,6 @@
 Journal corruption is reported until a user acknowledges it, because a lost injection may still be active in a cluster.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

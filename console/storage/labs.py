@@ -1,7 +1,5 @@
 """Stores the known labs (test clusters) with their addresses and arming state. A disarmed lab blocks injections."""
 
-from __future__ import annotations
-
 import time
 from sqlite3 import Row
 

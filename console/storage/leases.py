@@ -1,7 +1,5 @@
 """Leases that ensure that each lab has at most one console that injects faults, and one watchdog on each host."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

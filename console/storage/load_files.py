@@ -5,8 +5,6 @@ confirms an active fault in its heartbeat. Any console, command or watchdog that
 inject and revert faults without sending signals.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

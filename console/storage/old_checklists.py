@@ -1,7 +1,5 @@
 """Converts the results that versions 0.8 to 0.12 saved as display text. No other code parses that text."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

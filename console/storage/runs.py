@@ -1,7 +1,5 @@
 """Stores finished experiment runs, one immutable row each, and finds the recordings that stored data needs."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

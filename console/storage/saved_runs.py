@@ -1,7 +1,5 @@
 """Reads a run from its saved files, such as a CI artifact, so that it needs no row in this host's database."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Full-text search over tickets, ticket history, reports, the audit log, repository events and advisor questions."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Sequence
 from itertools import groupby

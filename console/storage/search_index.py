@@ -7,8 +7,6 @@ Chinese, Japanese and Thai have no spaces, so no tokenizer finds their words. Th
 contain any script without case, and `search.py` looks for substrings in those.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager

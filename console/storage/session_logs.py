@@ -4,8 +4,6 @@ They are not in the database, because a new table would lock out the older conso
 a backup has them in a table, from which they are unpacked once it has been restored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import calendar
 import contextlib

@@ -1,7 +1,5 @@
 """Stores started experiment runs. A row is written before a run does anything, so unfinished runs can be found."""
 
-from __future__ import annotations
-
 import contextlib
 from sqlite3 import Row
 

@@ -1,7 +1,5 @@
 """Reads the tickets that matter for a reporting period, together with their histories."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 

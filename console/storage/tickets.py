@@ -5,8 +5,6 @@ consoles on one lab can see the same incident: the first to write it creates or 
 update it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A context manager for transactions on an autocommit SQLite connection, and SQLite's result codes."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Stores the results of failure mode trials for trend reports. Each trial has one row per failure mode."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from sqlite3 import Connection

@@ -1,7 +1,5 @@
 """Stores monitoring history: session periods, per-minute client metrics, response times and store disk usage."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

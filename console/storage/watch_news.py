@@ -3,8 +3,6 @@
 Undelivered alerts are stored in a file in the outbox directory, because the database itself may be the problem.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import time

@@ -5,8 +5,6 @@ reads a `DashboardLink` from stdin, and writes its checklist and its view to std
 stops as on Ctrl+C when stdin closes, so it also cleans up after a dashboard that was killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Builds a test's checklist from its progress events."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The checks that every trial must pass, whatever it measures."""
 
-from __future__ import annotations
-
 from console.model.checks import RUN_CHECK, CheckResult, CheckStatus, check_crashes, check_rollback
 from console.model.fault import Refusal, UnsupportedRefusal
 from console.model.injections.refusal_code import RefusalCode

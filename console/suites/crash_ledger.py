@@ -1,7 +1,5 @@
 """Collects the server crashes of a whole test, so that none is lost between two trials or counted twice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from console.model.crash import Crash

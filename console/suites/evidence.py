@@ -1,7 +1,5 @@
 """The record of what happened during one trial."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from console.faults.revert.revert_procedure import find_worst_outcome

@@ -1,7 +1,5 @@
 """Plans tasks for the dashboard, and runs one at a time, in its session or in the background."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

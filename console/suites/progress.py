@@ -1,7 +1,5 @@
 """The progress events of a trial. The caller decides how to display them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec import Struct

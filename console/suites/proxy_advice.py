@@ -1,7 +1,5 @@
 """Describes the SQL proxy, and advises how to make it end hung connections. Both tests use it."""
 
-from __future__ import annotations
-
 import shlex
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 This tests every revert before a real run depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The lifecycle of a trial: steady state, inject, hold, revert, recover and collect evidence."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Runs the steps of a test one after another. Cluster tests, app tests, tuning and rehearsals are all series."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Measures which servers receive client requests, so that a trial can tell whether its fault reaches the clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Sets the dashboard's workload aside during a test, so that the test measures what its shell command would."""
 
-from __future__ import annotations
-
 from console.model.clients.builtin_load import LoadRequest
 from console.model.session.session_api import RefusedError
 from console.session.live import Session

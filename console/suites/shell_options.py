@@ -1,7 +1,5 @@
 """The options of a test's shell command, from which the commands in its result are built."""
 
-from __future__ import annotations
-
 import shlex
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Builds the plan that the task launcher shows for each task."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Records what a test runs on, so that a comparison can tell whether anything changed between two tests."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

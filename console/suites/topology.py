@@ -1,7 +1,5 @@
 """Lists and summarizes the servers that a test runs on."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

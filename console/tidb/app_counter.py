@@ -1,7 +1,5 @@
 """Turns consecutive polls of the TiDB servers into what each app did in between."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Decides which SQL users and databases are one app, and what it is called."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 

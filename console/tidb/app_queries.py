@@ -4,8 +4,6 @@ The tables are the server's own, not the `cluster_` ones, so a poll needs neithe
 statement reads them all, because a proxy may send each statement to a different server. No statement text is selected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Collection, Sequence

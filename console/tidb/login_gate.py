@@ -1,7 +1,5 @@
 """Keeps connection pools from locking an account. TiDB adds up the failed logins on all of its servers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

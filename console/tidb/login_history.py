@@ -5,8 +5,6 @@ combination of cluster ID and credentials. A configured address has one too, bec
 the monitored one. A file's name is a salted, slow hash, and it holds no secret.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Holds one connection to each TiDB server, because a server reports only its own errors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

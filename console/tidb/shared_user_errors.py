@@ -1,7 +1,5 @@
 """Finds the app behind an error when several apps log in as one user, because TiDB counts errors only by user."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The connections with which the console monitors the SQL path. They send no statement unless they inspect."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

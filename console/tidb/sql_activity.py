@@ -1,7 +1,5 @@
 """Identifies which statements in TiDB's statement summary come from the app probe."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Queries TiDB's system tables for the app's statements per server, and its tables."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Opens a SQL connection, and never falls back from TLS to plaintext."""
 
-from __future__ import annotations
-
 import warnings
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Identifies the SQL drivers of a TiDB server's clients, from their connection attributes and session statements."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection

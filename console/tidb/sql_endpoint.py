@@ -1,7 +1,5 @@
 """Resolves the endpoint that SQL clients use to connect to a cluster."""
 
-from __future__ import annotations
-
 from console.faults.lab import Lab
 from console.settings import SqlSettings
 

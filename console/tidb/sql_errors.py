@@ -1,7 +1,5 @@
 """Classifies the errors of the SQL client by MySQL error code. Messages differ between versions and languages."""
 
-from __future__ import annotations
-
 import ssl
 
 import aiomysql

@@ -1,7 +1,5 @@
 """Checks, without writing, that the SQL user can monitor, and can create, use and drop the test databases."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase

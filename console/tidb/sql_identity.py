@@ -4,8 +4,6 @@ Addresses are not reliable, because proxies hide them and two clusters can use t
 UUID that each TiDB process generates at startup and registers with PD. Any SQL user can list these UUIDs.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 

@@ -4,8 +4,6 @@ The queries are fixed and read-only. They never select a column that can hold a 
 `query`, `key` or all of `key_info`. Statement text comes only from TiDB's digests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Collection, Sequence

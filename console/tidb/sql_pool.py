@@ -4,8 +4,6 @@ It connects through the user's endpoint. Without one, it tries the TiDB servers 
 several hosts in its URL. Connections to a hung server stay in use until their requests time out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

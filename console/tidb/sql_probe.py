@@ -5,8 +5,6 @@ server, which shows how fast that server recovers from a TiKV or PD fault. Every
 written.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """Looks up table names on TiDB's status port, which requires no SQL login."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Decides whether a SQL user that has errors, but no work in the summary, is an app that is down."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ address, published port and command line. `Reachable.addresses` lists all of the
 entry with a port matches only that port, and an entry without one matches any port on the host.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache

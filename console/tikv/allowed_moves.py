@@ -3,8 +3,6 @@
 PD runs a manual `transfer-peer` operator even if it violates the placement rules, so the console must check it first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from itertools import combinations, islice, product
 

@@ -4,8 +4,6 @@ The records are written with `go-ycsb shell` inside the load generator's contain
 exercises the same path as the workload.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import re

@@ -4,8 +4,6 @@ A new cluster may reuse the same names, ports and store IDs. Its cluster ID is d
 one on its first start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

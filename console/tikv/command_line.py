@@ -3,8 +3,6 @@
 TiKV and PD accept `--flag value` and `--flag=value`. go-ycsb uses `-p tikv.pd=...`.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence

@@ -5,8 +5,6 @@ runtime writes panics to stderr, as the Rust and C++ runtimes do when they abort
 a FATAL log line or such a *runtime message*. A `LoggedEnd` is how a process exited: a crash or a graceful shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Derives request deadlines from measured round trips, and from how well the console hears the cluster as a whole."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 INITIAL_DEADLINE_S = 1.0  # the minimum until a server has responded (RFC 6298, section 2.1)

@@ -1,7 +1,5 @@
 """Opens the gRPC connections that the console's clients use to reach stores and PD members."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from google.protobuf.message import DecodeError

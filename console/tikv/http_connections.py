@@ -1,7 +1,5 @@
 """A keep-alive HTTP connection pool for PD members and stores, using the cluster's certificates."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager

@@ -1,7 +1,5 @@
 """The memcomparable key encoding that TiKV applies to transactional keys. Raw keys are stored unencoded."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Builds the PD operators that make a given store a region's leader, while keeping its replicas in separate zones."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.util.input.shapes import read_list, read_mapping

@@ -1,7 +1,5 @@
 """Derives component names and roles, and defines the syntax of target selectors."""
 
-from __future__ import annotations
-
 import re
 
 from console.model.cluster import Cluster

@@ -4,8 +4,6 @@ Every request has a deadline and a size limit. Network and PD failures do not ra
 `PdResponse`, with either a status and body or an error name. Proxy and certificate environment variables are ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """Formats PD API requests as `curl` commands, so that a remedy does not require `pd-ctl` or `etcdctl`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping

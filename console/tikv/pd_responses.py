@@ -3,8 +3,6 @@
 The response formats are those of the PD v8.5.5 HTTP API v1 and the etcd gateway (docs/facts/tikv.md 1.3, 1.4).
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Rule selection follows `pkg/schedule/placement` in tikv/pd. Rules are sorted by 
 disables the earlier rules in its group, and a group with `override` disables all earlier groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from itertools import groupby

@@ -6,8 +6,6 @@ A failed write may still have been applied. It is therefore reported as UNKNOWN 
 when a store rejects it before proposing it to Raft. Only then is the outcome NOT_DONE.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping

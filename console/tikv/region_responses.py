@@ -1,7 +1,5 @@
 """Reduces PD's per-region responses to the compact form stored in recordings (docs/facts/tikv.md 1.3)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Region routes from PD: a region's key range, voters and leader."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from typing import Any

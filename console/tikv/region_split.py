@@ -4,8 +4,6 @@ Transactional clients decode each boundary that PD reports, and fail without a r
 (tikv/client-go, `internal/apicodec/mem_codec.go`). RawKV clients accept any boundary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from console.util.input import caps

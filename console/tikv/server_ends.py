@@ -1,7 +1,5 @@
 """Classifies server exits using crash logs and incident findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """A TSO client that requests timestamps from a specific PD member (`pdpb.PD/Tso` in pingcap/kvproto)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -3,8 +3,6 @@
 TiKV and PD use the same certificates on every port, so one CA and one client certificate are enough.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Awaitable, Callable, Iterable

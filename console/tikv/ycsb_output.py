@@ -5,8 +5,6 @@ go-ycsb has three output styles (pkg/util/output.go): `plain` (`READ   - Takes(s
 TOTAL row, and 2018 versions print no Takes. Lines may have `docker logs -t` timestamps, end with CR, or be truncated.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping, Sequence

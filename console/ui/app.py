@@ -1,7 +1,5 @@
 """The Textual app, which passes views from the session to the current screen and intents back to the session."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -30,6 +28,11 @@ from console.util.installation import RESTART_MESSAGE, SOURCE_CHECK_PERIOD_S, ha
 from console.util.own_process import calculate_beat_delay
 from console.util.safe_output import clean_block, clean_line
 from console.util.structs import replace
+lazy from console.ui.screens.details import DetailsScreen
+lazy from console.ui.screens.help import HelpScreen
+lazy from console.ui.screens.results import ResultsScreen
+lazy from console.ui.screens.search import SearchScreen
+lazy from console.ui.screens.tasks import TasksScreen
 
 from . import themes
 from .app_options import DisplayOptions, HostServices
@@ -41,6 +44,8 @@ from .messages import CommandEntered, Intent, Notice
 from .shutdown import CRASH_EXIT_CODE, Shutdown
 from .themes import find_style_sheets
 from .view_feed import FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
+lazy from .command_dispatch import run_command
+lazy from .results.result_text import preload_rendering
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
@@ -158,8 +163,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     async def _connect_session(self) -> None:
         try:
-            from .results.result_text import preload_rendering
-
             preload_rendering()
             preload_modules(*EXIT_MODULES)
             session = await self._session_source() if callable(self._session_source) else self._session_source
@@ -247,8 +250,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(screen)
 
     def open_search(self, question: str) -> None:
-        from console.ui.screens.search import SearchScreen
-
         self.push_screen(SearchScreen(question))
 
     def ask_advisor(self, question: str) -> None:
@@ -260,14 +261,10 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.push_screen(screen_class(question, self.current.ticket_id))
 
     def show_help(self, places: tuple[Where, ...]) -> None:
-        from console.ui.screens.help import HelpScreen
-
         self.push_screen(HelpScreen(places))
 
     def show_details(self, component: str, *, only_log: bool = False) -> None:
         """Open the details screen for a component. With `only_log`, show its log in full screen."""
-        from console.ui.screens.details import DetailsScreen
-
         if not self.connected:
             self.show_notice("not connected yet", "warn")
         elif self.view.is_hidden_by_task:
@@ -296,16 +293,12 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     def show_tasks(
         self, task: Task, rerun: Checklist | None = None, *, is_confirmed: bool = False, is_quick: bool = False
     ) -> None:
-        from console.ui.screens.tasks import TasksScreen
-
         if isinstance(self.current, TasksScreen):
             self.current.select_task(task, is_quick=is_quick)
         else:
             self.push_screen(TasksScreen(task, rerun, is_confirmed=is_confirmed, is_quick=is_quick))
 
     def show_results(self, checklist: Checklist, scenario: str = "") -> None:
-        from console.ui.screens.results import ResultsScreen
-
         self.push_screen(ResultsScreen(checklist, scenario))
 
     def report_error(self, error: BaseException, source: MessagePump) -> None:
@@ -344,8 +337,6 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     @on(CommandEntered)
     async def _handle_command(self, message: CommandEntered) -> None:
-        from .command_dispatch import run_command
-
         if self._feed is not None:
             self._feed.note_input()
         await run_command(self, message.text)

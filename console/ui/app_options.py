@@ -1,7 +1,5 @@
 """The groups of options that `ConsoleApp` takes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 

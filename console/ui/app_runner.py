@@ -1,7 +1,5 @@
 """Runs the app and determines its exit code. Handles signals, terminal hangups and crashes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -10,7 +8,9 @@ import signal
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from types import FrameType
-from typing import TYPE_CHECKING, Any, TextIO, cast
+from typing import Any, TextIO, cast
+
+lazy import uvloop
 
 from console.log import LOG_FILE
 from console.util.caches import release_cached_memory
@@ -22,9 +22,7 @@ from console.util.thread_pool import install_thread_pool
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
 from .terminal.plain_characters import make_plain
-
-if TYPE_CHECKING:
-    from .app import ConsoleApp
+lazy from .app import ConsoleApp
 
 EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HANGUP_EXIT_CODE = 128 + signal.SIGHUP
@@ -69,7 +67,6 @@ def _create_event_loop() -> asyncio.AbstractEventLoop:
     """Create a uvloop event loop, except on Windows. Wakeups dominate idle CPU usage and are cheaper with uvloop."""
     if sys.platform == "win32":
         return asyncio.new_event_loop()
-    import uvloop
 
     return uvloop.new_event_loop()
 

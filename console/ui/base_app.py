@@ -1,7 +1,5 @@
 """The screen-independent base of the app: session, view, notices and theme. Dialogs and widgets depend on it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from abc import abstractmethod
@@ -22,6 +20,7 @@ from .key_guard import GuardedApp
 from .keys import Key, list_quit_keys
 from .shutdown import Shutdown
 from .status_labels import explain_read_only
+lazy from .clipboard import deliver_copy
 
 NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
 
@@ -132,7 +131,6 @@ class BaseApp(GuardedApp, inherit_bindings=False):
 
     def copy_text(self, text: str, subject: str) -> None:
         """Copy text to the clipboard and to `copied_file`, and then say where `subject`, such as `3 lines`, went."""
-        from .clipboard import deliver_copy
 
         async def deliver() -> None:
             message, tone = await asyncio.to_thread(deliver_copy, text, self.copied_file)

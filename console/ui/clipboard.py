@@ -4,8 +4,6 @@ A terminal does not acknowledge the OSC 52 sequence that sets its clipboard. A c
 nothing on the way is known to discard that sequence.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Mapping

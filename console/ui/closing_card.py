@@ -4,8 +4,6 @@ The summary is safe to share. It contains only fault types, metrics and componen
 or paths.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

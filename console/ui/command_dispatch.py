@@ -1,10 +1,10 @@
 """Dispatches commands entered at the `:` prompt. Each command runs the same action as its key."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from console.model.session.tasks import TEST_RUNNING, Task
+lazy from console.ui.overlays.preview import PreviewForm
+lazy from console.ui.screens.dashboard import Dashboard
 
 from .commands import Command, Problem, find_command_key, find_fault, parse_command
 from .messages import FilterChanged
@@ -34,8 +34,6 @@ async def run_command(app: ScreenApp, text: str) -> None:
 
 
 async def _open_preview(app: ScreenApp, command: Command) -> None:
-    from console.ui.overlays.preview import PreviewForm
-
     fault = find_fault(app.view, command.kind)
     assert fault is not None  # The parser rejects unknown fault types.
     form = PreviewForm(fault, command.target, duration_s=command.number, params=command.params)
@@ -106,8 +104,6 @@ def _abort_demo(app: ScreenApp, _: Command) -> None:
 
 
 def _zoom_pane(app: ScreenApp, _: Command) -> None:
-    from console.ui.screens.dashboard import Dashboard
-
     if isinstance(app.current, Dashboard):
         app.current.action_zoom()
 

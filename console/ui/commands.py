@@ -1,7 +1,5 @@
 """Parsing, completion and error messages for the `:` prompt. This module needs no widgets and no session."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, field

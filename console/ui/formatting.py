@@ -1,7 +1,5 @@
 """Formats numbers and times compactly for display, and smooths noisy metrics so that they do not flicker."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from statistics import median_low

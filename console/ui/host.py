@@ -1,7 +1,5 @@
 """The placeholder view that the app shows before it connects to a session."""
 
-from __future__ import annotations
-
 import time
 
 from console.model.cluster import Cluster

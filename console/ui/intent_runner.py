@@ -4,8 +4,6 @@ Each intent runs in a worker owned by the app, not by the dialog that posted it,
 injection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
@@ -20,6 +18,10 @@ from console.model.labs.lab_check import LabCheck
 from console.model.servers.domains import normalize_selector
 from console.model.session.session_api import Demo, Live, RefusedError, SessionApi
 from console.model.session.tasks import TEST_RUNNING
+lazy from console.ui.overlays.check import CheckDialog
+lazy from console.ui.overlays.model_consent import ModelConsentDialog
+lazy from console.ui.overlays.preview import PreviewForm
+lazy from console.ui.overlays.revert import QuitOverlay, RevertOverlay
 
 from .base_app import BaseApp
 from .formatting import format_seconds
@@ -108,8 +110,6 @@ class IntentRunner:
             self._start_worker(self._revert_everything(self.session), "kill switch")
 
     async def _revert_everything(self, session: SessionApi) -> None:
-        from console.ui.overlays.revert import RevertOverlay
-
         overlay = RevertOverlay()
         overlay.has_stopped_task = self._app.view.background_task is not None
         work = asyncio.create_task(_revert_all(session.live), name="revert all")
@@ -190,8 +190,6 @@ class IntentRunner:
         self.quit()
 
     async def _close_and_exit(self) -> None:
-        from console.ui.overlays.revert import QuitOverlay
-
         overlay = QuitOverlay()
         closing = self._app.shutdown.begin("quit")
         await self._get_host().open_overlay(overlay)
@@ -210,8 +208,6 @@ class IntentRunner:
             self._app.run_worker(self._show_preview(live, request), name="preview", group="preview", exclusive=True)
 
     async def _show_preview(self, live: Live, request: InjectionRequest) -> None:
-        from console.ui.overlays.preview import PreviewForm
-
         preview = await live.preview(request)
         form = self._get_host().overlay
         if isinstance(form, PreviewForm) and (form.fault.kind, form.target) == (request.kind, request.selector):
@@ -225,8 +221,6 @@ class IntentRunner:
             self._start_worker(self._inject_fault(live, request), "inject")
 
     async def _inject_fault(self, live: Live, request: InjectionRequest) -> None:
-        from console.ui.overlays.preview import PreviewForm
-
         result = await live.inject(request)
         form = self._get_host().overlay
         from_form = isinstance(form, PreviewForm) and form.injecting
@@ -280,8 +274,6 @@ class IntentRunner:
             self._start_worker(self._preview_check(live, request), "preview check")
 
     async def _preview_check(self, live: Live, request: CheckRequest) -> None:
-        from console.ui.overlays.check import CheckDialog
-
         dialog = CheckDialog(request, self.start_check)
         await self._get_host().open_overlay(dialog)
         dialog.show_preview(await live.check.preview(request))
@@ -346,8 +338,6 @@ class IntentRunner:
         if consent is None or not consent.question:
             proceed()
             return
-
-        from console.ui.overlays.model_consent import ModelConsentDialog
 
         self._start_worker(self._get_host().open_overlay(ModelConsentDialog(consent, proceed)), "model consent")
 

@@ -1,7 +1,5 @@
 """The app layer that lets only a deliberate key change something."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 
 from textual import events

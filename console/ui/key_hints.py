@@ -1,7 +1,5 @@
 """Decides which keys have nothing to act on, so that the footer omits them. They stay bound."""
 
-from __future__ import annotations
-
 from console.model.incidents.diagnosis import DiagnosisStatus
 from console.model.view import View
 

@@ -1,7 +1,5 @@
 """The key table, from which the key bindings, help screen, footer and `:` commands are generated."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

@@ -3,8 +3,6 @@
 If the UI event loop is unresponsive, a separate process reverts the faults.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import logging

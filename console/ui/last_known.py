@@ -1,7 +1,5 @@
 """The last known cluster state, which panes show dimmed while the console cannot observe the cluster."""
 
-from __future__ import annotations
-
 from msgspec.structs import asdict
 
 from console.model.cluster import Cluster

@@ -3,8 +3,6 @@
 The layout depends on the terminal size, the demo chapter and whether there are several SQL apps, never on faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import NamedTuple

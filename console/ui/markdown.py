@@ -1,7 +1,5 @@
 """Renders Markdown headings, lists and tables as styled lines. Links and HTML are left as plain text."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import zip_longest
 

@@ -1,7 +1,5 @@
 """Messages that panes, dialogs and prompts post to the app. The app forwards `Intent` messages to the session."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from textual.message import Message

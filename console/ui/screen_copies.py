@@ -1,7 +1,5 @@
 """Exports screen content: screenshots as SVG, and the session summary."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -11,6 +9,9 @@ from textual.app import App
 from console.model.view import View
 from console.util.data_folder import claim_path, make_private_folder
 from console.util.secrets import redact_secrets
+
+lazy from .closing_card import ClosingCard
+lazy from .results.result_export import save_result
 
 
 def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
@@ -25,9 +26,6 @@ def save_screenshot(app: App[Any], directory: Path) -> tuple[str, str]:
 
 def save_card(view: View, directory: Path) -> tuple[str, str]:
     """Save the session summary and return a (message, tone) pair for the footer."""
-    from .closing_card import ClosingCard
-    from .results.result_export import save_result
-
     try:
         page = save_result(ClosingCard(view).build_result(), directory)
     except OSError as error:

@@ -3,8 +3,6 @@
 A quit, a signal, a terminal hangup and a crash all call `Shutdown.begin`. Only the first call closes the session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -16,6 +14,9 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome, Revert
 from console.model.session.session_api import SessionApi
 from console.util.safe_output import clean_line
+
+lazy from .closing_card import ClosingCard
+lazy from .results.result_text import write_result
 
 CRASH_EXIT_CODE: Final = 1
 FORCED_EXIT_S: Final = 5.0  # Grace period for a thread stuck on a dead terminal after the session closes.
@@ -84,9 +85,6 @@ class Shutdown:
 
     def print_result(self, *, is_ascii: bool) -> None:
         """Print the session summary, if there is anything to report."""
-        from .closing_card import ClosingCard
-        from .results.result_text import write_result
-
         if self.session is not None and (card := ClosingCard(self.session.view())).has_content:
             write_result(card.build_result(), sys.stderr, is_ascii=is_ascii)
             if self.session.view().test_verdicts:  # They follow, and concern other runs.

@@ -1,7 +1,5 @@
 """Short labels for a component's state as seen by each source, and glyphs and styles for its overall status."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster, Instance, PdStore, Probe
 from console.model.component import Role
 from console.model.health.component_health import Condition, evaluate_component, evaluate_components

@@ -1,7 +1,5 @@
 """Status labels for the console and the workload, source staleness checks, and styles for impact levels and tones."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 

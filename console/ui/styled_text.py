@@ -4,8 +4,6 @@ A `Span` is a (text, style name) pair and a `Line` is a tuple of spans. Widgets 
 output without a terminal.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

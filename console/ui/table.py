@@ -1,7 +1,5 @@
 """Lays out tables with aligned columns, dropping the least important columns when space is tight."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 

@@ -4,8 +4,6 @@
 uses the terminal's own palette, and `mono` uses no colors.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path, PurePath

@@ -9,8 +9,6 @@ Events, such as a new incident, are drawn immediately. How often new metrics are
 Between those frames, only the clock advances. When idle, the session also polls the cluster less often.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Serves the console to a browser on localhost, protected by a token."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import logging

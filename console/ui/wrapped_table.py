@@ -1,7 +1,5 @@
 """Lays out tables and labeled text whose cells wrap."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable, Sequence

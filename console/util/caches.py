@@ -3,8 +3,6 @@
 They are sized for a thousand stores. On a small cluster, they would fill for hours with text that is never shown again.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Iterator

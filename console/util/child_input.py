@@ -1,7 +1,5 @@
 """Writes to the standard input of a child process."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -3,8 +3,6 @@
 The ID is stored in a context variable, so new tasks and threads that copy the context inherit it.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The data directory itself may be a link, because the user chooses its location.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Converts raw Python and PD errors from observation sources into short, readable messages."""
 
-from __future__ import annotations
-
 import re
 
 # Failures have the form `member: NAME message` or `member: STATUS text`. The first matching pattern replaces everything

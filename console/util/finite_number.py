@@ -1,7 +1,5 @@
 """Parsing of numbers from untrusted input, which must be finite and within bounds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 MAX_MAGNITUDE = 1e18  # larger than any count, size or time in a cluster, but far below the float limit

@@ -1,18 +1,15 @@
 """Formatting of counts, lists, durations, timestamps and "did you mean" suggestions."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Collection, Iterable, Sequence
+lazy from difflib import get_close_matches
 
 from .safe_output import clean_line
 
 
 def find_nearest(word: str, choices: Iterable[str]) -> str:
     """Return the choice that is most similar to the word, or an empty string if none is close."""
-    from difflib import get_close_matches
-
     names = list(choices)
     matches = get_close_matches(word, names, n=1)
     if not matches:  # A compound word can contain the name, as `packet-loss` does.

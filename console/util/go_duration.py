@@ -1,7 +1,5 @@
 """Parsing of Go duration strings, which PD uses in its configuration."""
 
-from __future__ import annotations
-
 import re
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}

@@ -1,7 +1,5 @@
 """Identifies hosts, boots and processes, so that a reused PID is not mistaken for the original process."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import socket
@@ -10,8 +8,10 @@ import time
 import zlib
 from functools import cache
 from pathlib import Path
+lazy import ctypes
 
 from msgspec import Struct
+lazy import psutil
 
 from .formatting import format_utc
 
@@ -40,8 +40,6 @@ def _read_macos_boot_id() -> str:
 
     The boot time is not used, because it shifts when the clock is set.
     """
-    import ctypes
-
     sysctlbyname = getattr(ctypes.CDLL(None), "sysctlbyname", None)
     value = ctypes.create_string_buffer(_BOOT_ID_BYTES)
     size = ctypes.c_size_t(_BOOT_ID_BYTES)
@@ -108,8 +106,6 @@ def _read_stat_without_proc(pid: int) -> tuple[str, str]:
 
     The start time is omitted because psutil's value changes when the system clock is set.
     """
-    import psutil
-
     try:
         return "Z" if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE else "R", ""
     except psutil.ZombieProcess:

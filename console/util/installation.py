@@ -4,8 +4,6 @@ Modules are imported on first use, so from then on an import can fail or mix two
 and exits is therefore loaded in advance. Any other failure is reported as a request to restart.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

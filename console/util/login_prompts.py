@@ -1,7 +1,5 @@
 """Routes the output of credential plugins to stderr, or to the UI while the UI owns the terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator

@@ -9,8 +9,6 @@ their original order:
         asyncio.run(work(stdout))  # Never blocks on stdout.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

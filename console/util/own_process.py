@@ -4,8 +4,6 @@ In an idle process, waking up costs more than most periodic work, so timers are 
 polls start on half-second boundaries. All other periodic work runs between those, where it does not delay responses.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import getpass
@@ -19,6 +17,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+lazy import ctypes
 
 BEAT_S = 0.25
 REST_BEAT_S = 1.0  # period of work other than polling while the console is idle
@@ -81,8 +80,6 @@ def keep_large_buffers_off_heap() -> None:
     By default, glibc raises its threshold to the largest buffer freed so far. Metrics responses and TLS buffers then
     fragment the heap, and resident memory grows although the amount in use does not.
     """
-    import ctypes
-
     libc = ctypes.CDLL(None)
     if hasattr(libc, "gnu_get_libc_version"):
         libc.mallopt(_M_MMAP_THRESHOLD, LARGE_BUFFER_BYTES)

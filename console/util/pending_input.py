@@ -1,7 +1,5 @@
 """Keeps text that was pasted or typed before a y/N prompt from answering it."""
 
-from __future__ import annotations
-
 import select
 import sys
 import termios

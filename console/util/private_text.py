@@ -1,7 +1,5 @@
 """Removal of user names, hosts, PIDs and paths from published text, such as a session summary or a demo."""
 
-from __future__ import annotations
-
 import os
 import re
 from functools import lru_cache

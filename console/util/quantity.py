@@ -1,7 +1,5 @@
 """Parsing and formatting of quantities, such as user input (`30s`, `-10m`, `1m30s`) and PD's sizes (`99.5GiB`)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ Redaction runs in linear time on any input. Each pattern is anchored at a word b
 possessive, and each pass resumes after the text it has already scanned.
 """
 
-from __future__ import annotations
-
 import re
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Marks the work done for a revert, so that shared pools can serve it from reserved capacity."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Sanitization of untrusted text, such as instance names, log lines, PD responses and model output."""
 
-from __future__ import annotations
-
 import io
 import re
 import unicodedata
@@ -11,6 +9,8 @@ from typing import Any
 
 from .finite_number import COUNTERS_END, is_in_counter_range
 from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_names, register_redaction_cache
+lazy from .redaction import redact_named_value
+lazy from .secret_names import is_secret_name
 
 # `_ESCAPE_SEQUENCES` matches CSI, OSC and two-character escapes. Incomplete ones are stripped character by character.
 _ESCAPE_SEQUENCES = re.compile(
@@ -230,12 +230,8 @@ def _find_value_name(data: Mapping[Any, Any]) -> str:
 
 @lru_cache(maxsize=8192)
 def _is_secret(name: str) -> bool:
-    from .secret_names import is_secret_name
-
     return is_secret_name(name)
 
 
 def _redact_named_value(name: str, text: str) -> str | None:
-    from .redaction import redact_named_value
-
     return redact_named_value(name, text)

@@ -1,7 +1,5 @@
 """Detection of secrets by name, such as `DB_PASS`, and of access tokens by vendor prefix."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from itertools import pairwise

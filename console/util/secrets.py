@@ -5,8 +5,6 @@ cluster, such as the password `tidb`. Replacing that would corrupt names and key
 secret is redacted only where the text around it marks it as a credential.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -15,6 +13,8 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote
+
+lazy from .redaction import redact_shapes
 
 SQL_USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - a variable name, not a password
@@ -159,8 +159,6 @@ MAX_CACHED_LENGTH = 200  # characters; short strings such as names, addresses an
 
 @lru_cache(maxsize=8192)
 def _redact_cached(text: str) -> str:
-    from .redaction import redact_shapes  # lazy import: compiling its patterns takes several milliseconds
-
     # Redact multi-word secrets first, while they are still intact. Redact single words last, because one could
     # otherwise remove a name that identifies another secret.
     return redact_known_secrets(redact_shapes(redact_known_secrets(text, words=False)), words=True)

@@ -5,8 +5,6 @@ mount would block every other call. Here each function has its own queue and thr
 made during a revert use separate queues and threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter, defaultdict, deque

@@ -1,7 +1,5 @@
 """An event loop whose clock advances only when every task is waiting, so that simulations never really sleep."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import selectors

@@ -1,7 +1,5 @@
 """Builds the data directory of a lab box after years of daily use, by copying the rows of one simulated test."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import hmac

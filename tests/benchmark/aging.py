@@ -1,7 +1,5 @@
 """Measures the commands and screens that read stored data in a new data directory, after a year, and at tenfold."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """A minimal Textual app with a header, a list and a footer, used as a benchmark baseline."""
 
-from __future__ import annotations
-
 from textual.app import App, ComposeResult
 from textual.widgets import Footer, Header, Label, ListItem, ListView
 

@@ -1,7 +1,5 @@
 """Attributes terminal output to dashboard panes, using the cursor position that precedes each write."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import Counter

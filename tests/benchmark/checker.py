@@ -1,7 +1,5 @@
 """Benchmarks `history check` against Porcupine on generated one-hour and ten-hour register histories."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

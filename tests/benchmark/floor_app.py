@@ -1,7 +1,5 @@
 """A lower bound for idle CPU usage: a bare app that polls at the console's rate and ignores the responses."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

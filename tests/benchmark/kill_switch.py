@@ -1,7 +1,5 @@
 """Benchmarks the kill switch with 1, 10 and 50 injections on a simulated 56-store cluster running in real time."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """Benchmarks the console on a simulated Kubernetes cluster: `python -m tests.benchmark.large_cluster STORES`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

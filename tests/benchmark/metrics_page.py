@@ -1,7 +1,5 @@
 """Measure the dashboard while it scrapes the metrics page of a TiDB server in a large cluster."""
 
-from __future__ import annotations
-
 import multiprocessing
 import statistics
 import time

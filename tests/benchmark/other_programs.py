@@ -1,7 +1,5 @@
 """Installs other Textual programs in separate virtual environments, for comparison in benchmarks."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a program on a pty and measures its render latency, output volume, CPU and memory usage."""
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import fcntl

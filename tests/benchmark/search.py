@@ -1,7 +1,5 @@
 """Benchmarks searching and opening a database with 100,000 audit log rows."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -3,8 +3,6 @@
 To keep the comparison fair, startup measurements are interleaved and CPU usage is measured concurrently.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import statistics

@@ -1,7 +1,5 @@
 """Lists every command, for tests of the rules that all of them must follow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

@@ -1,7 +1,5 @@
 """Test that the commands in the console's messages exist, and need no tool that a user may lack."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

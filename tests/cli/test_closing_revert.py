@@ -1,7 +1,5 @@
 """Test that a revert that fails while a session closes is reported, however the command ends."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 from xml.etree import ElementTree as ET

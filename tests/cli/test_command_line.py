@@ -3,8 +3,6 @@
 `run_console` runs the CLI in a subprocess without a terminal. Its keyword arguments are environment variables.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

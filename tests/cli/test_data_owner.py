@@ -1,7 +1,5 @@
 """Test that `sudo` leaves a user's data directory alone, and the error for one that root has taken over."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from pathlib import Path

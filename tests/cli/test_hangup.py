@@ -1,7 +1,5 @@
 """Test SIGHUP on real processes: it reverts faults and ends a command, unless the command inherited it as ignored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Test that short commands import only what they need, because imports dominate their run time."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

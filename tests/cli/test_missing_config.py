@@ -1,7 +1,5 @@
 """Test that a missing config file stops the commands that can change a cluster, and no others."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.cli.commands import run as dashboard

@@ -1,7 +1,5 @@
 """Test `dev eval --records --answers`, which scores a model through files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A line is one command with its arguments and the spellings of its options. Remov
 neither the manual nor the help shows it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """Test that UI settings are validated only by commands that open the UI."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.cli.common import CommandError

@@ -1,7 +1,5 @@
 """Test that notes in any language are readable in the audit log, and keep the columns of a table aligned."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rich.cells import cell_len

@@ -1,7 +1,5 @@
 """Test that a demo's captions state only what has happened: the moment of detection, and PD's view of the fault."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.demo.captions import describe_detection, describe_diagnosis_change, summarize_demo

@@ -1,7 +1,5 @@
 """Test that a demo is stored as a run, with a report of what was detected and reverted."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test scripts with several rounds and commands: their order, consent, result, app names and screencast."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

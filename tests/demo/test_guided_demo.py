@@ -6,8 +6,6 @@ A test can act at that point through `DemoSession.on_wait`. The fault is injecte
 A deviation is a departure from the script, which the demo reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Test the presenter's notes in a second terminal."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

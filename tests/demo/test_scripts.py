@@ -1,7 +1,5 @@
 """Test that every bundled demo runs to completion, and that an invalid script gives a one-line error."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 
@@ -196,7 +194,7 @@ def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pyt
     def report_seed(_script: object, chosen_seed: int, **_: object) -> None:
         raise CommandError(f"seed {chosen_seed}", ExitCode.NOT_RUN)
 
-    monkeypatch.setattr("console.demo.tape.virtual_session.play_demo", report_seed)
+    monkeypatch.setattr("console.demo.commands.play_demo", report_seed)
     with pytest.raises(CommandError, match=f"^seed {seed}$"):
         demo.main(["--sim", "--auto", "--plain", *option], standalone_mode=False)
 

@@ -4,8 +4,6 @@ The steps are: 1 kill a store, 2 wait for PD to notice, 3 diagnose, 4 revert, 5 
 switch, 7 re-arm. The view shows the current step as its `chapter`.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

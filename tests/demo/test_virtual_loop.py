@@ -1,7 +1,5 @@
 """Test the event loop that runs sessions in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

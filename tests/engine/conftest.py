@@ -1,7 +1,5 @@
 """Fixtures for tests on a real engine. One cluster of mock servers is shared and restored before each test."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

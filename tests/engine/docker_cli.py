@@ -1,7 +1,5 @@
 """Runs the Docker CLI."""
 
-from __future__ import annotations
-
 import subprocess
 
 from .conftest import ENGINE_URL

@@ -1,7 +1,5 @@
 """A cluster of mock servers on a real engine. Images are built locally, and all resources are labeled for cleanup."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Builds container images from the host's Python interpreter and network tools, so that no registry is needed."""
 
-from __future__ import annotations
-
 import glob
 import io
 import os

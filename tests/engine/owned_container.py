@@ -3,8 +3,6 @@
 Everything is read through the Docker CLI, so the engine can be on another machine, with cgroup v1 or v2.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE

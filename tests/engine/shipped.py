@@ -3,8 +3,6 @@
 Tests start and stop the lab with the console's `up` and `down` commands.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

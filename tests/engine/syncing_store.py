@@ -1,7 +1,5 @@
 """A fixture for a store that exits on its first failed sync, as TiKV does."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that a crash log read from a real engine covers only the process that exited."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import tarfile

@@ -3,8 +3,6 @@
 `lab_env` is a cluster of mock servers on a real Docker engine.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.fault import Outcome

@@ -6,8 +6,6 @@ from the preflight check.
 `shipped` is the bundled Compose lab, already running.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@
 console ignores the engine's command events and paused states.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

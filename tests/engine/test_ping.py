@@ -1,7 +1,5 @@
 """Test diagnosing network faults on a real engine whose container addresses are out of reach, as in Docker Desktop."""
 
-from __future__ import annotations
-
 from functools import partial
 from unittest import mock
 

@@ -3,8 +3,6 @@
 `two` is a cluster with tikv0 on the first engine and tikv1 on the second.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import AsyncIterator, Iterator

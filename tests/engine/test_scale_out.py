@@ -1,7 +1,5 @@
 """Test on a real engine that the console's clients can reach the store that `scale-out` adds."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

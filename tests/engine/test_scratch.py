@@ -3,8 +3,6 @@
 A scratch lab is a disposable cluster for faults that destroy data. In a lab with one store, tikv0 is listed last.
 """
 
-from __future__ import annotations
-
 import io
 import socket
 import tarfile

@@ -3,8 +3,6 @@
 `shipped` is the bundled Compose lab, already running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Iterator

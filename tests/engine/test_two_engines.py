@@ -4,8 +4,6 @@
 with a limit of 2 targets. `SECOND_HOST` lists the second engine's servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import tempfile

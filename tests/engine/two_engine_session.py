@@ -1,7 +1,5 @@
 """A session on two engines."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A mock cluster split across two real engines on one host: the system engine and one started by the tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

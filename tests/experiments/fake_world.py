@@ -1,7 +1,5 @@
 """A mock cluster for the experiment protocol, and helpers that run experiments on it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs a simulated cluster (`chaos-console sim`) and consoles as subprocesses, so that tests can kill them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

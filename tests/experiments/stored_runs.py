@@ -1,7 +1,5 @@
 """Loads experiments and inspects the files of their runs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

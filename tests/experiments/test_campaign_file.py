@@ -4,8 +4,6 @@ The library experiment domain-n-1 (`EXPERIMENT_TEXT`) kills one store for 40s, a
 last at most 600s.
 """
 
-from __future__ import annotations
-
 import itertools
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test third-party Chaos Toolkit experiments: providers, references, tolerances and rollbacks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the released `chaos` command on the console's files: they are valid, and use its guard, journal and watchdog."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

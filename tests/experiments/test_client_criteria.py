@@ -4,8 +4,6 @@
 probes are the console's own reads of sampled regions.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.experiments.criteria import parse_criterion

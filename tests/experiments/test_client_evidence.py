@@ -1,7 +1,5 @@
 """The rules that decide whether a load tool or app uses the cluster. `runs/test_client_use.py` has real processes."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -4,8 +4,6 @@
 cluster is at fault, NOT_RUN that the run is inconclusive, and REFUSED that nothing was injected.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ Both must agree on validity, status, deviation and call order. Activities and co
 named by $DIARY, which is the "call log".
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -3,8 +3,6 @@
 A simulated TiKV panic logs `SNAPSHOT_WORDS`: "failed to get snapshot after 5 times (raft.rs:701)".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

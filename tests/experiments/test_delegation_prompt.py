@@ -4,8 +4,6 @@ A gap is a field that is missing or was not understood. A note marks a value tha
 copied to the description.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

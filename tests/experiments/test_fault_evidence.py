@@ -1,7 +1,5 @@
 """A run passes only if its faults really happened. The mock cluster meets every criterion, whatever is injected."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

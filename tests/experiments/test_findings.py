@@ -4,8 +4,6 @@ A scratch lab is a throwaway cluster, described by the file's `lab` section. Eac
 to reproduce a TiKV problem.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test a run whose process is killed in the middle: it is listed, and its fault is reverted."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from pathlib import Path

@@ -4,8 +4,6 @@ The experiment kills tikv1, one of three stores, and requires "throughput >= 50%
 with 1.5ms latency, and loses the fraction `loss` during the fault. Gates are checks that apply to every run.
 """
 
-from __future__ import annotations
-
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunState
 from console.experiments.runs.live_status import LiveStatus, read_live_status

@@ -4,8 +4,6 @@ The load-ramp experiment adds a second client, first unthrottled ("find-the-peak
 peak. Reverts such as "before-80-percent" separate the steps; the mock records each as "put back".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

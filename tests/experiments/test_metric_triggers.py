@@ -3,8 +3,6 @@
 A session's `actor.live` holds its active faults. A `PlantedBug` is a deliberate defect in the simulated cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """Test the summary of the longest outage, and that the report shows it next to the verdict."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -10,8 +10,6 @@ The default criteria include "throughput >= 50%" and "recovery < 120s". A run is
 criterion or abort condition, and FAILED if the run itself went wrong and is inconclusive.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any

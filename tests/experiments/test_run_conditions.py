@@ -4,8 +4,6 @@
 `loss` of the throughput, and the hypothesis allows 50%. FAILED means inconclusive.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

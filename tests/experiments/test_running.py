@@ -1,7 +1,5 @@
 """Run library experiments on the simulator and check their stored results. Set CHAOS_LIBRARY=all to run them all."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test shrinking a failing schedule to a minimal set of faults."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -4,8 +4,6 @@ Most tests modify domain-n-1, a valid Chaos Toolkit file that kills one store fo
 first `extensions` entry. A malformed value is a USAGE error, and a safety policy violation is REFUSED.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

@@ -3,8 +3,6 @@
 Extras are optional features, such as the advisor. The core imports their entry points lazily, by name.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The fault types and targets that are tested on every engine."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import Refusal
 

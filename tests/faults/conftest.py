@@ -1,7 +1,5 @@
 """Provides a simulated cluster for the fault tests. tests/engine runs the same tests on a real engine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Builds container descriptions for the guard."""
 
-from __future__ import annotations
-
 from console.monitor.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.tikv.names import guess_role
 from console.util.structs import replace

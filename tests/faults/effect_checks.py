@@ -1,7 +1,5 @@
 """Verifies each fault's effect with Docker, HTTP requests and host tools, independently of the console's code."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import time

@@ -3,8 +3,6 @@
 If the CLI is not installed, the simulated engine is queried through the Docker SDK instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import json

@@ -1,7 +1,5 @@
 """A minimal single-file platform whose containers are entries in an in-memory table."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from console.faults.cross_platform.process import build_process_kinds

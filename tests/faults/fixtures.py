@@ -1,7 +1,5 @@
 """Lab, actor, session and shell fixtures for fault tests. Each test directory provides its own `lab_env` fixture."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Injects faults through a session."""
 
-from __future__ import annotations
-
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.session.live import Session
 

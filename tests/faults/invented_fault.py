@@ -3,8 +3,6 @@
 `test_recipe.py` runs this on a source copy with the fault added.
 """
 
-from __future__ import annotations
-
 from console.cli.observation import wait_until_observed
 from console.model.fault import InjectionRequest, Outcome
 from console.model.incidents.correct_diagnosis import find_answer_word

@@ -1,7 +1,5 @@
 """Reads the journal and watchdog lease directly from the database file, independently of the console's code."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The before-and-after test that all platforms share, and the list of fault types that it covers."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Helpers for testing that the current code can revert a journal written by a released version."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """Runs console commands as subprocesses, as an operator's script would."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

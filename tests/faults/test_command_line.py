@@ -4,8 +4,6 @@
 `shell` runs `chaos-console` commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from pathlib import Path

@@ -3,8 +3,6 @@
 `sessions()` starts a console.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 

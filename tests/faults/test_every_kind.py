@@ -4,8 +4,6 @@
 faults without a session.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Test which out-of-reach servers a fault names. The platform has `tikv0` (zone a, host h0), `pd0` and `tidb0`."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock

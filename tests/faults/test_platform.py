@@ -4,8 +4,6 @@ That platform owns `example://` addresses, has three in-memory stores and no PD,
 only repair command that it defines is `examplectl start NAME`, which starts a store.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

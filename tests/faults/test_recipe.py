@@ -1,7 +1,5 @@
 """Test that the steps in docs/internals/extending.md are enough to add a fault type."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from pathlib import Path

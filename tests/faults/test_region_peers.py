@@ -4,8 +4,6 @@ Up to `MAX_REGIONS_READ` (8,000) regions are read from /regions/key. In a larger
 `REGION_CHECKS` lists (miss-peer, down-peer and pending-peer), each up to the same limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

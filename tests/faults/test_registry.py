@@ -3,8 +3,6 @@
 The registry is a console's in-memory copy of the journal, which all processes share. `read_journal` refreshes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

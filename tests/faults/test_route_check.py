@@ -1,7 +1,5 @@
 """Test that `doctor` names each port that faults need and that this host cannot reach."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

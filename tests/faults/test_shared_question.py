@@ -3,8 +3,6 @@
 `lab.request_once(key, send)` runs `send` in its own task, and shares the result among all callers with that key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

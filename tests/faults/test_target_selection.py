@@ -4,8 +4,6 @@ The cluster has pd0 to pd2, tikv0 to tikv2, and ycsb. `roles` is what the fault 
 filters patterns, labels and groups, but not selectors that identify one component.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

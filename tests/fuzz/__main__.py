@@ -3,8 +3,6 @@
 Failing inputs are minimized, printed and added to `corpus/`, which the test suite replays.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -3,8 +3,6 @@
 Each recording passes through the fold, detectors, rules, timeline, health level, measures and model input builder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from random import Random

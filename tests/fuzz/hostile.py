@@ -1,7 +1,5 @@
 """Hypothesis strategies for hostile input: edge-case values, and valid structures or strings mutated with them."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Each target takes one JSON-serializable input. Any exception that it raises indicates a defect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

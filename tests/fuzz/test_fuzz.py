@@ -5,8 +5,6 @@ Runs a small deterministic sample and the regression corpus. `make fuzz` runs ma
 A target feeds one input to a parser or its consumers. It raises only on a defect, so the tests need no assertions.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Boots one guest per test module, selects the fault types in CHAOS_FAULTS, and prints the measurements."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 

@@ -1,7 +1,5 @@
 """The mock cluster on the guest's Docker engine, which uses cgroup v2, the systemd driver and AppArmor."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The base class for a mock cluster in the guest, which tests operate through the console's command line."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """How to measure each network and resource fault from inside the mock servers, without the console's code."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field

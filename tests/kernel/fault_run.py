@@ -1,7 +1,5 @@
 """Runs one fault in the guest, measures it, and ends it in one of several ways."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs the guest under QEMU. Its only connection is SSH on a loopback port, which carries all forwarded ports."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Builds the guest's disk image from Debian packages, and caches it outside the checkout."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

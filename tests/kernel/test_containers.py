@@ -1,7 +1,5 @@
 """Test faults on Docker with cgroup v2, the systemd driver, netem and AppArmor."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from functools import partial

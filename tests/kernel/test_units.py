@@ -1,7 +1,5 @@
 """Test faults on systemd units with cgroup v2, over SSH and `sudo`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

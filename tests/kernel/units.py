@@ -1,7 +1,5 @@
 """The mock cluster in the guest's systemd units, deployed like `tiup cluster` for a user with `sudo`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

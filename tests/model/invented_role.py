@@ -3,8 +3,6 @@
 `test_roles.py` runs this on a source copy with that role.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

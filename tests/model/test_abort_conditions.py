@@ -1,7 +1,5 @@
 """Test abort conditions: syntax, metrics and hold time. A metric without data never triggers an abort."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Test the rule that merges checks, with seeded random results."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

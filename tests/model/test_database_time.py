@@ -1,7 +1,5 @@
 """Test database time against values computed by hand. `n` is statements per second, and `s` their total latency."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.sql import database_time

@@ -4,8 +4,6 @@
 `PdSettings()` has PD's: a 0.5s tick, a 3s election interval and a 5s lease. `TUNED` has the recommended values.
 """
 
-from __future__ import annotations
-
 import math
 from random import Random
 

@@ -5,8 +5,6 @@ YELLOW (degraded), RED (quorum lost) or BLIND (the console cannot observe it). T
 `Observer` is the console's own health: it lags by `late_ms` from `sick_since` to `sick_until`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store

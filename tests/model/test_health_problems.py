@@ -1,7 +1,5 @@
 """Test that persistent problems are reported and turn the health level yellow. Planned store removal does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store

@@ -1,7 +1,5 @@
 """The assignment of servers to zones and hosts."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, PdStore, Store

@@ -1,7 +1,5 @@
 """Test each metric's unit, threshold and behavior without data."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Regions, Store, StoreMetrics, TrafficSample, Workload

@@ -4,8 +4,6 @@ A reason says "holds" if the voters were observed, and "may hold" for the worst 
 No reason means that quorum survives. `Placement()` defaults to three voters on any stores.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Test that the health level tells a cut console link from an outage, in real recordings and seeded simulations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from itertools import accumulate

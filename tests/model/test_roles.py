@@ -1,7 +1,5 @@
 """Test the role table, and that the example row in docs/internals/extending.md is enough to add a role."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

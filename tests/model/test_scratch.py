@@ -4,8 +4,6 @@ A setting is `[SERVER:]KEY=VALUE`. SERVER is a name such as `pd1` or a role such
 Experiment files may be untrusted, so a setting must not point a server at paths or hosts outside the lab.
 """
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

@@ -1,7 +1,5 @@
 """Test when a restarted store counts as recovered."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Store

@@ -1,7 +1,5 @@
 """Test the judge of cluster tests, app tests and comparisons, with examples and seeded properties."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import permutations
 from random import Random

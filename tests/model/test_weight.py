@@ -1,7 +1,5 @@
 """Test the target load summary shown before an injection."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster, Instance, InstanceStats, Store
 from console.model.component import Role
 from console.model.results.measures import describe_load

@@ -1,7 +1,5 @@
 """Runs the unmodified CLI with a private data directory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

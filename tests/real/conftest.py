@@ -1,7 +1,5 @@
 """Fixtures for `make test-real`, which drives the CLI against real servers on loopback, one cluster at a time."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A real cluster with TiDB, and a SQL client that shares no code with the console."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

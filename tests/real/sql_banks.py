@@ -1,7 +1,5 @@
 """Builds and runs the SQL examples on a standalone TiDB server, with or without the text of their driver fix."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -4,8 +4,6 @@ The console logs in to a real sshd through a relay. Only `systemctl` is a mock, 
 session. Requests to PD and to the status ports do not cross the link.
 """
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import shlex

@@ -1,7 +1,5 @@
 """Read the counters of each app from a real TiDB server."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.tidb.app_queries import Category, Client, CounterReader, read_profiles

@@ -3,8 +3,6 @@
 All examples go through each stall together, so the module takes about four minutes. `-s` prints the measurements.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

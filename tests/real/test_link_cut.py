@@ -1,7 +1,5 @@
 """Test that a fault ends with no further command after the SSH link to a real cluster is cut and restored."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import shutil

@@ -1,7 +1,5 @@
 """Paste each printed remedy into a shell, and check its effect on a real cluster with TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Test `--pd` on real PD members and stores, over a 300ms round trip with 1% loss."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import signal

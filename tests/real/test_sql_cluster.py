@@ -1,7 +1,5 @@
 """Test `status`, the demo and `cluster test` on real servers with TiDB: a scratch lab, and a cluster with TLS."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import time

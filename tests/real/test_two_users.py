@@ -1,7 +1,5 @@
 """Test that two users cannot take away two of three stores, one each."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Reads finding archives."""
 
-from __future__ import annotations
-
 import tarfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The ticket, history and incident report of a killed store."""
 
-from __future__ import annotations
-
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incidents.diagnosis import Diagnosis, Hypothesis

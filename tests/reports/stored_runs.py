@@ -1,7 +1,5 @@
 """Builds stored runs for the tests of period reports."""
 
-from __future__ import annotations
-
 from console.storage.runs import StoredRun
 
 DAY_S = 86400.0

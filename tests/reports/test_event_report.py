@@ -1,7 +1,5 @@
 """Test that `report` has every fault and outage once, and tells open findings from fixed ones."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

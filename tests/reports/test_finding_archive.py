@@ -3,8 +3,6 @@
 A finding archive bundles an experiment run's report, logs and settings, so that it can be shared in a bug report.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

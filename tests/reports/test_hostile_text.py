@@ -1,7 +1,5 @@
 """Fill every free-text field of a report's data with Markdown syntax, and check that the report keeps its structure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

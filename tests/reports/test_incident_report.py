@@ -1,7 +1,5 @@
 """Test incident reports built from a real recording: client impact and timeline."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A ticket's history has one occurrence per "opened", "reopened" or "back" entry. 
 end of the period. An "injected" entry marks its occurrence as planned. Watched time is when a console was monitoring.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast

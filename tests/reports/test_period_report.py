@@ -1,7 +1,5 @@
 """Test that period reports match the database, including for an empty period."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from pathlib import Path

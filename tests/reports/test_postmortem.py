@@ -1,7 +1,5 @@
 """Test that a postmortem draft contains only known facts and no personal names."""
 
-from __future__ import annotations
-
 from console.reports.postmortem import PostmortemCase, build_postmortem
 from console.util.structs import replace
 

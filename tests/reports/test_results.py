@@ -4,8 +4,6 @@
 default `FakeWorld` loses 20%. Each test has its own empty state directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from html.parser import HTMLParser

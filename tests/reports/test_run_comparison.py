@@ -4,8 +4,6 @@
 A row's `better` says whether the second run is better, and is None if the values are equal or cannot be ranked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -3,8 +3,6 @@
 The targets are 50ms for the p95 of the per-minute latency, and 0.1% for failed requests.
 """
 
-from __future__ import annotations
-
 from console.model.session.listed_rows import KpiResult
 from console.reports.period_figures import measure_answers, measure_service, select_quiet_minutes
 from console.storage.fault_times import FaultTime

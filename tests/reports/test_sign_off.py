@@ -1,7 +1,5 @@
 """Test the comparison of saved tests, and the document that it writes."""
 
-from __future__ import annotations
-
 import json
 import re
 from html import unescape

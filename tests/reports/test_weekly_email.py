@@ -1,7 +1,5 @@
 """Test that the weekly report is a valid email with text, HTML and a plot."""
 
-from __future__ import annotations
-
 import email
 import xml.etree.ElementTree as ET
 from email.policy import default

@@ -1,7 +1,5 @@
 """Builds diagnosed incidents."""
 
-from __future__ import annotations
-
 from console.model.incidents.diagnosis import Diagnosis, Hypothesis
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.vocabulary import Symptom

@@ -1,7 +1,5 @@
 """Test that every surface names the app that is down. A simulated session runs with two small synthetic apps."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

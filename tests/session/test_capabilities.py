@@ -1,7 +1,5 @@
 """Test the capabilities of each session type. Unsupported ones are absent instead of raising errors."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.demo.guided_demo import GuidedDemo

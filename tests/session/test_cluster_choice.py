@@ -3,8 +3,6 @@
 `servers` has a mock PD for each of two clusters, east and west, which share the Compose project "shop".
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

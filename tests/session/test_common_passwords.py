@@ -1,7 +1,5 @@
 """Test that a password changes nothing that the console does, even if it is one of the console's words."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

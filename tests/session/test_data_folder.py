@@ -3,8 +3,6 @@
 An autouse fixture points `get_state_dir()`, the data directory, to a path in `tmp_path` that does not exist yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

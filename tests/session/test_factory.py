@@ -1,7 +1,5 @@
 """Test which cluster a session opens, and when it may fall back to the simulator."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

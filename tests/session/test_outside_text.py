@@ -1,7 +1,5 @@
 """Test that a session survives hostile names and responses, and sanitizes its views and recording."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A PD outage during a store fault is reported as a PD outage."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that a read-only console sends only the requests that the manual lists, when healthy and during incidents."""
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatchcase
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test that a session never writes, prints or displays planted secrets."""
 
-from __future__ import annotations
-
 import base64
 import json
 import logging

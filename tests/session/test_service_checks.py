@@ -4,8 +4,6 @@ A service is up if it responds with a status below 500, even an error such as 40
 `LocalHttp` returns its positional responses in order, and then `baseline`.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test that every sink receives all events of a session, even if another sink fails."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Test when monitoring logs in and runs queries. It must not lock an account, or add load to a struggling server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Test that a blocked TiDB status port is no outage while SQL works. A simulated session runs behind a firewall."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

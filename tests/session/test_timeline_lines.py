@@ -3,8 +3,6 @@
 `play` runs its steps on the simulator, where a number means seconds to wait, and returns one view per second.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

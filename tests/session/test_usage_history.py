@@ -1,7 +1,5 @@
 """Test the recent usage of a container, as the details screen shows it."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.component import Role
 from console.session.instance_details import MAX_SAMPLES, UsageHistory

@@ -4,8 +4,6 @@ After SIGTERM, PD waits for connections that have not sent a request yet. The fi
 so too, and the second that the console holds no such connection.
 """
 
-from __future__ import annotations
-
 import signal
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for wire protocol tests. Each simulator has separate ports, sockets and state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 Signal times are in seconds after the injection (`in:` prefix) or the revert (`back:` prefix).
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

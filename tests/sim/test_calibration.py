@@ -5,8 +5,6 @@ are seconds after the injection (`in:`) or after the revert (`back:`).
 A signal is the first occurrence of an event; "client complains" is an error in go-ycsb's log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from statistics import fmean

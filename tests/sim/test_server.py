@@ -3,8 +3,6 @@
 The `sim` fixture is a running simulator, and `simulator` starts one with custom options.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Follow a failed app test to its sign-off on the simulator: paste the printed rerun, compare, and record."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

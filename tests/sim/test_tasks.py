@@ -4,8 +4,6 @@ The oracle times every SQL request independently of the console. A verdict contr
 for a disruption shorter than the recovery time objective (RTO), or FAIL for a longer one.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import math

@@ -1,7 +1,5 @@
 """Helpers for tests that connect to a running simulator. Timeouts are generous, because these tests ignore speed."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

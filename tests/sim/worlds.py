@@ -1,7 +1,5 @@
 """Helpers for testing the simulator's cluster model directly, without sockets."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

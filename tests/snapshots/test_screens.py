@@ -4,8 +4,6 @@ The expected images are the SVG files in `__snapshots__`. After an intended chan
 `make test ARGS='tests/snapshots --snapshot-update'` and review the differences.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Builds the records that the storage tests save, and reads them back."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.model.fault import Injection, Target

@@ -1,7 +1,5 @@
 """Locks a database as another program would."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

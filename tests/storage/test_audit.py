@@ -4,8 +4,6 @@ Each row has a keyed hash that covers the previous row's hash. To expose truncat
 the number and hash of the latest row. ANCHORS_FILE keeps periodic copies of it, in these tests for rows 1 and 10.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import sqlite3

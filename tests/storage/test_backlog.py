@@ -1,7 +1,5 @@
 """Test the writes that are deferred under a lock. `db` and `other` are the connections of two processes."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 The commands run on an empty temporary data directory, which an autouse fixture sets up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ The journal is the SQLite table of injected faults. An injection is *live* until
 reason why only an in-memory copy is open, or "". `db.attach()` retries the file.
 """
 
-from __future__ import annotations
-
 import random
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Test the registry of labs (clusters under test), which lets commands find them without a running console."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 SQLite's WAL mode needs shared memory, which does not work over a network, so the journal mode must be "delete".
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Test that results saved by 0.11.0 and 0.12.0 open in full, and are judged by today's rules."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test that queries which skip old data, or read it in pages, still find everything that matters."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import AsyncIterator

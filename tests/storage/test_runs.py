@@ -4,8 +4,6 @@ Runs are matched by title. An experiment's `widens` is the title of the smaller 
 domain-n-2 (two stores fail) widens domain-n-1 (one store fails).
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.experiments import library

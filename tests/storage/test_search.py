@@ -1,7 +1,5 @@
 """Test full-text search: indexed sources, index updates and arbitrary queries."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator
 from contextlib import closing

@@ -5,8 +5,6 @@ A lab is a cluster under test. Its journal stores each injected fault, which is 
 `build_injection()` defaults to the ID "a1", the lab "lab/1" and the initial state, "intent".
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@
 Tickets are numbered T1, T2, ... in order of creation, and `count` is the number of occurrences.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

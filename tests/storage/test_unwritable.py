@@ -5,8 +5,6 @@ faults can still be reverted. `db.unwritable` is then the reason, and `db.attach
 `small_disk` is a file system that tests can fill or make read-only.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The exit code reports a failed revert (ROLLBACK, 4) first, then an interrupt, th
 `break_server_start` makes the revert of a kill fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Apply the printed proxy fix to real HAProxy, in front of mock TiDB servers that share a host."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import csv

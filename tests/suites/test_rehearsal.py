@@ -1,7 +1,5 @@
 """Test rehearsals: every revert is verified, and a second revert changes nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

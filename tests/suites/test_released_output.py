@@ -1,7 +1,5 @@
 """Pin the JSON, JUnit and exit codes of `app test` and `experiment rehearse`. New JSON keys are allowed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from unittest.mock import AsyncMock

@@ -4,8 +4,6 @@ A trial's status is "fail" after a crash or an unverified revert. Otherwise it i
 `break_server_start` makes the revert of a kill fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

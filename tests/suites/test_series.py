@@ -1,7 +1,5 @@
 """Test the rules that every series of trials shares: repeats, stops, crashes, results and the time estimate."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """A transient error is retried visibly, and a persistent one fails once. These tests run in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Runs a command on the simulator in virtual time, with ways to interrupt it and to break the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine

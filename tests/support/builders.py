@@ -1,7 +1,5 @@
 """Builders for structs with many required fields, so that a test names only the fields it cares about."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Changes a child process's settings in a new interpreter, because Python code is unsafe between `fork` and `exec`."""
 
-from __future__ import annotations
-
 import sys
 
 

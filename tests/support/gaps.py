@@ -1,7 +1,5 @@
 """Removes or delays evidence, as a broken link or an overloaded console does."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from console.model.application import Period

@@ -1,7 +1,5 @@
 """Generates text full of Markdown syntax, and reads rendered Markdown back with a CommonMark parser."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

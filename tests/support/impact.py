@@ -1,7 +1,5 @@
 """Measures client impact in hand-built clusters and views, which have no session to do so."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.application import Period

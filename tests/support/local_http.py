@@ -1,7 +1,5 @@
 """A loopback HTTP server that returns scripted responses and records requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """Runs a temporary MariaDB server as a substitute for TiDB, which uses the same protocol and error codes."""
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import os

@@ -1,7 +1,5 @@
 """Helpers for marking only some cases of a parametrized test as `thorough` or `longest`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Each request's scenario comes from its `x-scenario` header, the scenario queue or the default, in that order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import deque

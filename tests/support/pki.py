@@ -1,7 +1,5 @@
 """Creates a test CA, a server certificate and a client certificate with OpenSSL."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 from pathlib import Path

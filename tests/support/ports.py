@@ -1,7 +1,5 @@
 """Reserves ports for test servers that need a port number in advance or must restart on the same port."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs real PD, TiKV and TiDB servers on loopback. Unlike a scratch lab, they can use TLS."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import ssl

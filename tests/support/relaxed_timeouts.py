@@ -8,8 +8,6 @@ overload check and extends the timeouts. Detectors still check for overload, so 
 late response.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

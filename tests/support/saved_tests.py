@@ -1,7 +1,5 @@
 """Builds finished cluster tests and app tests, by example or at random."""
 
-from __future__ import annotations
-
 from random import Random
 
 from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, Duration

@@ -1,7 +1,5 @@
 """A TCP relay on loopback that behaves like a long, lossy link that can be cut. It needs no root, and passes TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Copies the source tree, so that tests can apply the extension recipes from the manual."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Opens a simulated session with small synthetic SQL apps."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a private sshd on loopback for the current user, and makes `ssh` trust it. It needs no root."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

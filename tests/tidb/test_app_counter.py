@@ -1,7 +1,5 @@
 """Test the path from TiDB's counters to the apps that are named as down, with the mixes of apps that clusters have."""
 
-from __future__ import annotations
-
 import copy
 from collections import Counter
 from collections.abc import Callable

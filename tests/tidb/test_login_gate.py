@@ -1,7 +1,5 @@
 """Test that a connection pool cannot lock an account, and still fails over."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from unittest.mock import AsyncMock, Mock

@@ -13,8 +13,6 @@ client's own log. Each client read a row and updated it in one transaction, four
 | sequelize | Sequelize 6.37.8 | Managed transactions |
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

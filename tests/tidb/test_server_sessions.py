@@ -1,7 +1,5 @@
 """Test that every TiDB server is polled exactly once, with few logins, whichever way it can be reached."""
 
-from __future__ import annotations
-
 from itertools import cycle
 from unittest.mock import AsyncMock, Mock
 

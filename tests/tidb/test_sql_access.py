@@ -1,7 +1,5 @@
 """Test that SQL monitoring is harmless: it never repeats a rejected login, and selects no literals."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -4,8 +4,6 @@ The console probes the user's app, pauses the probes, and compares TiDB's statem
 In the cases, `{("insert", "a"): 4}` is a statement that runs on table a four times per second.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.tidb.sql_activity import (

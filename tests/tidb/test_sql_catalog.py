@@ -1,7 +1,5 @@
 """Test how rows of TiDB's statement summary are read."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.tidb.sql_catalog import count_statements

@@ -1,7 +1,5 @@
 """Test driver detection, with the attributes and statements that the example apps sent to TiDB 8.5."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from unittest import mock

@@ -1,7 +1,5 @@
 """Test the SQL probe against a real MariaDB, a closed port, and a server that accepts connections but hangs."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from typing import Any

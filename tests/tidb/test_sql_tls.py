@@ -1,7 +1,5 @@
 """SQL connections never fall back from TLS to plaintext."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from random import Random

@@ -1,7 +1,5 @@
 """Example panics, and the messages that they should produce."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 SAMPLES = Path(__file__).parents[1] / "records" / "crashes"

@@ -1,7 +1,5 @@
 """Serves raw HTTP responses on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Test parsing addresses and resolving them to components."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

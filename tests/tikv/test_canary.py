@@ -4,8 +4,6 @@ They go through `go-ycsb shell` in the load generator's container. `Canary.read`
 `intact` is None if the records could not be read.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

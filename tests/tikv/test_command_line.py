@@ -1,7 +1,5 @@
 """Test parsing a container's command line: binary, advertised addresses and go-ycsb properties."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.component import Role

@@ -7,8 +7,6 @@ SNAPSHOT_PANIC is a TiKV FATAL line logged by lib.rs:481 at 19:32:06, with a bac
 GO_PANIC is a PD "nil map" panic, a blank line and a goroutine dump. The *_WORDS constants are their summaries.
 """
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """Test how deadlines follow the link, ignore a fault on one server, and stretch while most servers are late."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A gRPC connection stays open for a whole session, so it must not accumulate state."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Test request headers, and the error names that recordings store for failed requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 

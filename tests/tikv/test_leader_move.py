@@ -1,7 +1,5 @@
 """Moving a leader to a store never puts two replicas in one zone."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

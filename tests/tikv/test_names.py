@@ -1,7 +1,5 @@
 """Test how container names become service names and roles."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.component import Role, natural_sort_key

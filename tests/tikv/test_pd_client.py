@@ -1,7 +1,5 @@
 """Test the PD client with valid, invalid, slow and missing responses. Errors are returned, not raised."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Test the curl commands that remedies print. `tests/real/test_remedies.py` runs them against PD."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The samples come from a healthy cluster with the members pd1, pd2 and pd3 (the l
 has all 12 regions, leads 4 of them, and has the default store limit of 15.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode, b64encode

@@ -1,7 +1,5 @@
 """Test which voters PD's placement rules give a region."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.servers.placement import PlacedStore, VoterRule

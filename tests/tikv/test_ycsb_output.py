@@ -1,7 +1,5 @@
 """Test parsing go-ycsb output: every style, missing TOTAL rows, timestamps, CRLF and truncated lines."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

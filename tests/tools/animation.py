@@ -1,7 +1,5 @@
 """Renders the README animation, a GIF of the store kill demo that embeds a digest of its frames."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

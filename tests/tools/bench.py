@@ -5,8 +5,6 @@
 Results depend on the machine and its load, so only compare columns from the same run.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

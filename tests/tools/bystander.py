@@ -6,8 +6,6 @@ without a console that monitors the cluster and sends read probes. The check fai
 or significantly changes the duration of a step.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -4,8 +4,6 @@ Each crash is determined by the seed and its number, so an interrupted run can b
 reproduced: `make crash SEED=7 ARGS="--only 41"`. Results are appended to a file, one line per crash.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

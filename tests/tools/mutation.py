@@ -9,8 +9,6 @@ Cosmic Ray generates the mutants. This driver samples them, and runs the tests t
 It runs only quick tests. To add the thorough ones, set `PYTEST_ADDOPTS="-m 'not longest and not engine'"`.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import json

@@ -5,8 +5,6 @@ All figures come from sysbench's own reports. Each run with a console is compare
 the throughput of a young cluster drifts.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

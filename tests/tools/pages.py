@@ -1,7 +1,5 @@
 """Regenerates the reference docs from the code: `python -m tests.tools.pages`. A test detects outdated pages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from itertools import groupby

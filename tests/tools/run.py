@@ -7,8 +7,6 @@ CI sets CHAOS_SKIP_LOG to a file. Any skip outside `ALLOWED_SKIPS` then fails th
 skips that occurred are appended to that file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

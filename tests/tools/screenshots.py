@@ -4,8 +4,6 @@ Demo screenshots are rendered in virtual time and are deterministic, so a test c
 results of the README's commands, or are captured by sending keystrokes to a running console.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

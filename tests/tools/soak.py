@@ -5,8 +5,6 @@ simulated engine, PD and stores over real sockets, writes a journal and a record
 real time. Exits with code 1 if usage of any resource keeps growing.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections

@@ -1,7 +1,5 @@
 """Sample views of a TiDB cluster with SQL apps. Their counts pass through the real fold."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Run the real UI on a scripted session for inspection or benchmarking: `python -m tests.ui.demo_app --help`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

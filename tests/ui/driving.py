@@ -1,7 +1,5 @@
 """Helpers for UI tests that start the app on a fake session, press keys, supply views and read the screen."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

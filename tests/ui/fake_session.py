@@ -1,7 +1,5 @@
 """A fake session for UI tests that records calls, returns canned responses and shows a given view."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Collection
 from dataclasses import dataclass, field

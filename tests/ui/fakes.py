@@ -1,7 +1,5 @@
 """Deterministic sample views for UI tests, with a builder for each state that the UI must display."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.model.checks import CheckResult, CheckStatus

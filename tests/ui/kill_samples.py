@@ -1,7 +1,5 @@
 """Sample data for a store kill: its injection, incident, timeline events, diagnoses and revert results."""
 
-from __future__ import annotations
-
 from console.model.fault import Injection, InjectionState, Outcome, Revert, Target
 from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisSections, DiagnosisStatus, Hypothesis
 from console.model.incidents.incident import DetectionSource, Finding, Incident

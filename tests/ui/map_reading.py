@@ -1,7 +1,5 @@
 """Reads the cluster map from the screen."""
 
-from __future__ import annotations
-
 from console.model.view import View
 
 from .driving import open_app

@@ -1,7 +1,5 @@
 """A fake session with time-varying throughput, probes, heartbeats, fault effects and a streamed diagnosis."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

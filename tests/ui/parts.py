@@ -1,7 +1,5 @@
 """Deterministic building blocks for sample views: a fault catalog, stores, members, probes, intervals and clusters."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.cluster import (

@@ -1,7 +1,5 @@
 """Runs faults on a simulated cluster in virtual time and collects the views that the UI would show."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Sequence

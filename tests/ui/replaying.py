@@ -1,7 +1,5 @@
 """Replays a recording into views."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.view import View

@@ -1,7 +1,5 @@
 """Sample rows for the full-screen views: tickets, reports, services, audit entries and KPIs."""
 
-from __future__ import annotations
-
 from console.model.incidents.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.model.incidents.ticket import Ticket, TicketEntry, TicketState
 from console.model.session.listed_rows import (

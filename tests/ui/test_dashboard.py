@@ -6,8 +6,6 @@ The sample cluster lists pd0 to pd2, tikv0 to tikv2, and the ycsb client. j and 
 first and last row, z toggles full screen, and ctrl+r is the kill switch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

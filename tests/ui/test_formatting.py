@@ -1,7 +1,5 @@
 """Test the formatting of numbers and times."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.ui.formatting import (

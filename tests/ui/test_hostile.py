@@ -4,8 +4,6 @@
 `fakes.build_hostile()` puts it in names, events and the diagnosis.
 """
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the UI's import boundaries and lazy loading."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

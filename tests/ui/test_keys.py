@@ -4,8 +4,6 @@ Each entry of `KEY_TABLE` has a context (`Where`), comma-separated `keys`, and a
 Textual runs an action such as "pane(1)" by calling the method `action_pane`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

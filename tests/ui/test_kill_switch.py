@@ -6,8 +6,6 @@ A `FakeSession` with a `hold` event does not finish reverting or closing until t
 "Sheet" is the body of the open dialog.
 """
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

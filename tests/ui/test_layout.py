@@ -4,8 +4,6 @@ From 72x20, all five panes have fixed places. A smaller screen expands only the 
 `bars` is the number of rows that status bars take from the panes.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

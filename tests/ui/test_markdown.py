@@ -7,8 +7,6 @@
     | recovery   | < 120 s  | 6.1 s  | PASS      |
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.ui.markdown import render_markdown

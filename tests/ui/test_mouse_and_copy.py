@@ -1,7 +1,5 @@
 """Test selecting and copying text, where a copy arrives, and the mouse on headers, scrollbars and footer hints."""
 
-from __future__ import annotations
-
 import base64
 import os
 import pty

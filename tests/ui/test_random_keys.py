@@ -4,8 +4,6 @@
 `open_failing_app` expects such an error, which the app catches and raises again on exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

@@ -1,7 +1,5 @@
 """Test themes: default selection, rendering of every state, and readability without color."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -4,8 +4,6 @@ On a healthy cluster, new metrics get a full frame every 2s. In between, only th
 After 10s without a state change or input, the console is idle, and draws a full frame every 4s.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

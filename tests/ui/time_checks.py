@@ -1,7 +1,5 @@
 """Checks that the timeline, timer, chart marks, diagnosis and summary agree on each fault's times and durations."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

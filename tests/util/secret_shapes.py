@@ -3,8 +3,6 @@
 All tokens are fake. `hunter` represents a password. Redaction must remove it, and the substring listed with each token.
 """
 
-from __future__ import annotations
-
 _PEM = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
 
 # Strings whose secret contains "hunter".

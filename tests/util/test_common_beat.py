@@ -4,8 +4,6 @@ Tasks wake together on ticks that are `BEAT_S` (0.25s) apart. Cluster polls take
 `POLL_PERIOD_S` (0.5s), so other tasks are offset by one tick. `seconds` is the period that a task asks for.
 """
 
-from __future__ import annotations
-
 import time
 from unittest.mock import patch
 

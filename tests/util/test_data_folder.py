@@ -1,7 +1,5 @@
 """Test that results named after the same time do not overwrite each other."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

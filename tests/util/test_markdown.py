@@ -1,7 +1,5 @@
 """Check with a CommonMark parser that a value stays text, wherever a template puts it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Test that parsing untrusted numbers rejects digit look-alikes and overlong values."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test parsing quantities with units. The error for an invalid unit lists the valid ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.util.quantity import parse_quantity

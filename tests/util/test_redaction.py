@@ -1,7 +1,5 @@
 """Test that pattern-based redaction finds secrets, preserves ordinary logs and is fast on any input."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test the cleaning of untrusted text: no escape sequence, control or bidi character, and no secret survives."""
 
-from __future__ import annotations
-
 import io
 import json
 import unicodedata

@@ -3,8 +3,6 @@
 `run_async` installs an executor that gives each function its own limited set of threads, named after the function.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The `app test` command, which injects faults that commonly break clients and checks the user's app and its data."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 from collections.abc import Callable, Sequence
@@ -57,6 +55,13 @@ from console.suites.app.faults import API_V2_REFUSAL, APPLICATION_FAULTS, Applic
 from console.suites.app.report import ApplicationResult, to_data
 from console.util.structs import replace
 from console.workloads.app.interface import asks_for_sql
+lazy from console.cli.output.live_checklist import LiveChecklist, store_checklist
+lazy from console.experiments.runs.rerun_command import list_cluster_options
+lazy from console.session.clients.application_controller import NotReadyError
+lazy from console.suites.app.document import add_result
+lazy from console.suites.app.series import ApplicationTest, refuse_api_v2
+lazy from console.suites.checklist import add_sharing_steps, create_checklist
+lazy from console.suites.runner import TrialError
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
@@ -220,14 +225,6 @@ async def _run_test(
     Args:
         keep_result: Receives the result before the session closes, even after an interrupt.
     """
-    from console.cli.output.live_checklist import LiveChecklist, store_checklist
-    from console.experiments.runs.rerun_command import list_cluster_options
-    from console.session.clients.application_controller import NotReadyError
-    from console.suites.app.document import add_result
-    from console.suites.app.series import ApplicationTest, refuse_api_v2
-    from console.suites.checklist import add_sharing_steps, create_checklist
-    from console.suites.runner import TrialError
-
     async with contextlib.AsyncExitStack() as stack:
         if lab is not None:
             options = await stack.enter_async_context(open_own_lab(lab, options))

@@ -1,7 +1,5 @@
 """The `audit` command, which lists, searches, exports and verifies the tamper-evident audit log."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

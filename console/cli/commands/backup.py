@@ -1,7 +1,5 @@
 """The `backup` and `export` commands, which copy the database to a file or print it as JSON."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

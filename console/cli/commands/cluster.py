@@ -1,7 +1,5 @@
 """The `cluster test` command, which checks that the cluster survives losing a server, a host or a zone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

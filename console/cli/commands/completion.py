@@ -1,7 +1,5 @@
 """The `completion` command and shell completion values, which come from file names and constants to stay fast."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The `dev` command group, for developers of the console."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 import click

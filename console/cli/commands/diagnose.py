@@ -1,10 +1,8 @@
 """The `diagnose` and `incidents` commands, which list and diagnose incidents without the UI."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -31,11 +29,10 @@ from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.fault_times import FaultIndex, list_fault_times
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.monitor.diagnose.pipeline import DiagnosedIncident
-    from console.session.live import Session
-    from console.session.options import Options
+lazy from console.monitor.diagnose.pipeline import DiagnosedIncident
+lazy from console.session.diagnosis.diagnoser import read_last_prompt
+lazy from console.session.live import Session
+lazy from console.session.options import Options
 
 EVIDENCE_TIMEOUT_S = 30.0  # Time to read logs and tickets before the model's deadline starts.
 _EVIDENCE_WAIT_S = 3.0  # Time to collect more evidence than the first symptom.
@@ -88,8 +85,6 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
 
 
 def _print_last_request() -> int:
-    from console.session.diagnosis.diagnoser import read_last_prompt
-
     try:
         emit_json(read_last_prompt(get_state_dir()))
     except ValueError as error:

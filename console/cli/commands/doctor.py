@@ -1,7 +1,5 @@
 """The `doctor` command, which checks the console's prerequisites and explains how to fix missing ones."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

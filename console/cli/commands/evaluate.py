@@ -1,12 +1,10 @@
 """The `dev eval` command, which measures detection time and diagnosis accuracy on simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -28,11 +26,16 @@ from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import Scenario, load_scenarios
 from console.util.formatting import pluralize
-
-if TYPE_CHECKING:
-    from console.sim.evaluate.eval_case import EvalCase
-    from console.sim.evaluate.figures import EvalResult, RecordsResult
-    from console.sim.evaluate.flight import FlightResult
+lazy from console.reports.incident_report import replay_observations
+lazy from console.session.replay.json_report import list_incidents
+lazy from console.session.simulation.sql_evaluation import score_sql_outage
+lazy from console.sim.evaluate import eval_case, eval_report, harness, model_diagnosis
+lazy from console.sim.evaluate.eval_case import EvalCase
+lazy from console.sim.evaluate.figures import EvalResult, RecordsResult
+lazy from console.sim.evaluate.flight import DETECTION_MODES, FlightResult
+lazy from console.sim.evaluate.score import score_flight, summarize_flights
+lazy from console.sim.evaluate.shown_causes import WatchedPipeline
+lazy from console.sim.evaluate.sql_outages import SQL_OUTAGES
 
 QUICK_SEEDS = 1
 FULL_SEEDS = 3
@@ -105,11 +108,6 @@ def evaluate(
     out: Path | None,
 ) -> int:
     """Simulate scenarios and controls, diagnose them, and score the results against ground truth."""
-    from console.session.simulation.sql_evaluation import score_sql_outage
-    from console.sim.evaluate import eval_report, harness
-    from console.sim.evaluate.flight import DETECTION_MODES
-    from console.sim.evaluate.sql_outages import SQL_OUTAGES
-
     if answers is not None and (not records or diagnostician != "rules"):
         raise CommandError("--answers needs --records, and replaces --diagnostician", ExitCode.USAGE)
     model = _require_model() if diagnostician == "anthropic" else None
@@ -154,8 +152,6 @@ def evaluate(
 
 
 def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady: float, style: Any) -> list[EvalCase]:
-    from console.sim.evaluate import eval_case, harness
-
     cases = eval_case.build_suite(_select_scenarios(ids), seeds, quick=quick, style=style)
     remaining_hours = steady
     case_seed = seeds[0] * _STEADY_SEED_SPACING
@@ -195,9 +191,6 @@ def _require_model() -> ModelClient:
 
 
 def _add_model_diagnoses(result: EvalResult, flights: list[FlightResult], model: ModelClient) -> None:
-    from console.sim.evaluate import model_diagnosis
-    from console.sim.evaluate.score import score_flight, summarize_flights
-
     try:
         diagnosed_flights, usage = run_async(
             model_diagnosis.diagnose_flights(flights, model, FAULTS, lambda line: click.echo(line, err=True))
@@ -256,10 +249,6 @@ def _load_record(path: Path) -> tuple[FlightRecord, record_score.RecordExpectati
 
 
 def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.reports.incident_report import replay_observations
-    from console.session.replay.json_report import list_incidents
-    from console.sim.evaluate.shown_causes import WatchedPipeline
-
     record, expectation = _load_record(path)
     pipeline = WatchedPipeline(blind=blind, sparse=record.sparse)
     for _ in replay_observations(record, pipeline):

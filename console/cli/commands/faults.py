@@ -1,8 +1,6 @@
 """The `faults` command, which lists the fault types and whether each works on the cluster."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -10,9 +8,7 @@ from console.cli.common import build_options, cluster_options, emit_json, print_
 from console.cli.options.option_groups import ClusterArgs
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
-
-if TYPE_CHECKING:
-    from console.model.view import FaultEntry
+lazy from console.model.view import FaultEntry
 
 
 @click.command()

@@ -1,7 +1,5 @@
 """The `history` commands, which record and check client read/write histories."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

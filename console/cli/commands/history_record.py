@@ -1,7 +1,5 @@
 """The `history record` command, which runs the consistency check without the UI."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import click

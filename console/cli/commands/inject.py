@@ -1,13 +1,10 @@
 """The `inject` command, which injects a fault without the UI."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from typing import TYPE_CHECKING
 
 import click
 
@@ -57,12 +54,13 @@ from console.model.platform import OpenError, PlatformError
 from console.session.options import Options
 from console.util.own_process import pause_garbage_collection
 from console.util.structs import replace
+lazy from console.cli.impact_waits import RECOVERY_TIMEOUT_S, SQL_BASELINE_TIMEOUT_S, has_sql_baseline, is_impact_final
+lazy from console.faults.kind import finish_despite_cancel
+lazy from console.model.view import TimelineEvent, View
+lazy from console.monitor.impact.apps.app_state import explain_uncounted_apps
+lazy from console.session.live import Session
 
 from .completion import KIND, TARGET
-
-if TYPE_CHECKING:
-    from console.model.view import TimelineEvent, View
-    from console.session.live import Session
 
 BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 RATES_TIMEOUT_S = 8.0
@@ -338,9 +336,6 @@ class _TimelineWatcher:
 
     async def wait_for_baseline(self) -> None:
         """On a cluster with TiDB, wait for a baseline of the SQL clients, and warn if their apps are not measured."""
-        from console.cli.impact_waits import SQL_BASELINE_TIMEOUT_S, has_sql_baseline
-        from console.monitor.impact.apps.app_state import explain_uncounted_apps
-
         if not has_sql_baseline(self._session.view()):
             self._print_note("measuring the baseline of the SQL clients before injecting")
             await self._print_events_until(lambda: has_sql_baseline(self._session.view()), SQL_BASELINE_TIMEOUT_S)
@@ -349,7 +344,6 @@ class _TimelineWatcher:
 
     async def wait_for_final_impact(self, injection_id: str) -> None:
         """Wait until clients have recovered from a fault that has ended, so that their stalls are not cut short."""
-        from console.cli.impact_waits import RECOVERY_TIMEOUT_S, is_impact_final
 
         def is_final() -> bool:
             view = self._session.view()
@@ -411,8 +405,6 @@ def _print_event(t: float, source: str, text: str) -> None:
 
 async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
-    from console.faults.kind import finish_despite_cancel
-
     session = await start_session(options)
     watcher = _TimelineWatcher(session, quiet=as_json or options.detached)
     try:

@@ -1,9 +1,7 @@
 """The `injections`, `revert` and `arm` commands, which work from the journal and need no session."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -26,9 +24,13 @@ from console.model.labs.lab_check import NOTHING_OWN, ForeignFault, LabCheck
 from console.storage import StorageError
 from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
-
-if TYPE_CHECKING:
-    from console.session.crash_recovery.offline_revert import RevertReport
+lazy from console.session.crash_recovery.offline_check import check_labs
+lazy from console.session.crash_recovery.offline_revert import (
+    RevertReport,
+    arm_labs,
+    list_injections,
+    read_damage_warnings,
+)
 
 
 def to_data(i: Injection) -> dict[str, Any]:
@@ -148,8 +150,6 @@ def _check_labs(report: RevertReport, injection: str | None, forget: bool, clust
 def _find_foreign_faults(
     report: RevertReport, cluster_args: ClusterArgs, *, forget: str = "", only_lists: bool = False
 ) -> LabCheck:
-    from console.session.crash_recovery.offline_check import check_labs
-
     cluster_values = {**cluster_args.platform, "project": cluster_args.project, "docker_host": cluster_args.docker_host}
     texts = {name: value for name, value in cluster_values.items() if isinstance(value, str)}
     work = check_labs(
@@ -254,8 +254,6 @@ def injections(everything: bool, as_json: bool, cluster_args: ClusterArgs) -> in
     The cluster options select only where to look for other users' faults. Exit 4 if one of yours is overdue and had
     no watchdog.
     """
-    from console.session.crash_recovery.offline_revert import RevertReport, list_injections, read_damage_warnings
-
     rows = [to_data(injection) for injection in _run_with_journal(list_injections(everything))]
     damages = _run_with_journal(read_damage_warnings())
     check = _find_foreign_faults(RevertReport(), cluster_args, only_lists=True)
@@ -288,8 +286,6 @@ def _foreign_to_row(fault: ForeignFault) -> dict[str, Any]:
 @click.option("--project", metavar="NAME", help="Arm this project, if several are disarmed.")
 def arm(reason: str, project: str | None) -> int:
     """Allow injections again after the kill switch. The REASON is written to the audit log."""
-    from console.session.crash_recovery.offline_revert import arm_labs
-
     messages = _run_with_journal(arm_labs(reason, project))
     if isinstance(messages, Refusal):
         raise CommandError(messages.reason, ExitCode.USAGE)

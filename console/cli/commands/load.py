@@ -1,7 +1,5 @@
 """The `load` command, which runs the built-in workload without the UI."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click
@@ -30,6 +28,7 @@ from console.model.exit_codes import ExitCode
 from console.model.session.session_api import RefusedError
 from console.model.sql.error_codes import describe_error_codes, read_error_codes, sum_error_codes
 from console.session.options import Options
+lazy from console.session.clients.load_controller import LoadFailedError
 
 from .history_record import raw_option
 
@@ -119,8 +118,6 @@ async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
 ) -> tuple[BuiltinLoadState, list[LoadTick]]:
     """Run the workload, and return its final state and per-second ticks. Raises CommandError."""
-    from console.session.clients.load_controller import LoadFailedError
-
     ticks: list[LoadTick] = []
     async with run_session(options, "workload finished") as session:
         show_waits(session)

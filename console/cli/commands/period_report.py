@@ -1,7 +1,5 @@
 """The `report` and `kpi` commands, which summarize a period's runs, findings and KPIs, and build the weekly email."""
 
-from __future__ import annotations
-
 import datetime
 import re
 import sys

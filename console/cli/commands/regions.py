@@ -1,7 +1,5 @@
 """The `regions` command, which prints the regions with their leaders and peers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,9 +1,7 @@
 """The `replay` and `record` commands, which play back, analyze, list and create recordings."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -26,10 +24,12 @@ from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.session.theme_names import THEME_NAMES
 from console.settings import get_state_dir
-
-if TYPE_CHECKING:
-    from console.model.session.session_api import SessionApi
-    from console.monitor.observe.record import FlightRecord
+lazy from console.model.session.session_api import SessionApi
+lazy from console.monitor.observe.record import FlightRecord, RecordError, list_records
+lazy from console.reports.incident_report import find_source
+lazy from console.session.replay.json_report import ALL_SOURCES, build_report
+lazy from console.session.replay.playback import ReplaySession
+lazy from console.session.replay.recorded_demo import read_whole_demo
 
 
 @click.command()
@@ -85,9 +85,6 @@ def replay(
       chaos-console replay session.jsonl --json               reanalyze incidents
       chaos-console replay session.jsonl --record out.cast    for `asciinema play`
     """
-    from console.reports.incident_report import find_source
-    from console.session.replay.json_report import ALL_SOURCES, build_report
-
     hidden = [v.strip() for v in ",".join(without).split(",") if v.strip()]
     unknown = [v for v in hidden if v not in ALL_SOURCES]
     if unknown:
@@ -110,9 +107,6 @@ def replay(
 
 
 def _read_record(file: Path) -> FlightRecord:
-    from console.monitor.observe.record import RecordError
-    from console.session.replay.recorded_demo import read_whole_demo
-
     try:
         with show_progress("reading the recording"):
             return read_whole_demo(file)
@@ -125,8 +119,6 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
     options = build_options(read_only=True, record=False)
 
     async def connect() -> SessionApi:
-        from console.session.replay.playback import ReplaySession
-
         session = ReplaySession(record, blind=blind, reveal=reveal)
         session.set_speed(speed)
         await session.start()
@@ -148,8 +140,6 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 @click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or require a live one.")
 def record(as_json: bool, seconds: float | None, project: str | None, sim: bool | None) -> int:
     """List recordings. With --for, create one headlessly."""
-    from console.monitor.observe.record import list_records
-
     if seconds is not None:
         options = build_options(ClusterArgs(project=project, sim=sim), read_only=True)
         click.echo(run_async(_record_session(options, seconds)))

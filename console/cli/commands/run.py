@@ -1,10 +1,7 @@
 """The default `run` command, which opens the console in the terminal or in a browser."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
@@ -26,10 +23,12 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.session.theme_names import THEME_NAMES
 from console.util.own_process import pause_garbage_collection
-
-if TYPE_CHECKING:
-    from console.model.session.session_api import SessionApi
-    from console.session.live import Session
+lazy from console.experiments.runs.in_session import install_experiments
+lazy from console.experiments.runs.run_load import start_builtin_load
+lazy from console.model.session.session_api import SessionApi
+lazy from console.session.factory import open_session
+lazy from console.session.live import Session
+lazy from console.ui.web import serve_console
 
 
 @click.command(cls=ApplicationCommand)
@@ -82,9 +81,6 @@ def run(
 
     async def connect() -> SessionApi:
         await asyncio.to_thread(_import_session)
-        from console.experiments.runs.in_session import install_experiments
-        from console.session.factory import open_session
-
         session = await open_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         install_launcher(session, options.home, cluster_args)
@@ -109,8 +105,6 @@ def run(
 
 async def _start_simulated_clients(session: Session) -> None:
     """Start the built-in workload, because a simulated cluster with TiDB has no load generator."""
-    from console.experiments.runs.run_load import start_builtin_load
-
     if refusal := await start_builtin_load(session, lambda *_: None):
         session.report_action(refusal.reason)
 
@@ -141,8 +135,6 @@ def _import_session() -> None:
 
 
 def _serve_browser(port: int) -> int:
-    from console.ui.web import serve_console
-
     try:
         serve_console(remove_web_options(sys.argv[1:]), port, click.echo)
     except OSError as error:

@@ -1,7 +1,5 @@
 """The `search` command, which searches tickets, reports, the audit log, other stored data and component logs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import click
@@ -26,6 +24,7 @@ from console.session.history.text_search import TextSearch
 from console.session.options import Options
 from console.util.formatting import format_utc_minute
 from console.util.safe_output import clean_line
+lazy from console.session.instance_details import LOG_LINES
 
 INSTANCES_TIMEOUT_S = 15.0
 
@@ -76,8 +75,6 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
 
 async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str]:
     """Return the tail of each component's log, and a note saying which logs were read. Raises CommandError."""
-    from console.session.instance_details import LOG_LINES
-
     if options.pd:
         return {}, "component logs were not searched: unavailable with --pd"
     async with run_session(options, "log search finished") as session:

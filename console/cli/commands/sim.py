@@ -1,7 +1,5 @@
 """The `sim` command, which serves a standalone simulated cluster for other programs."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading
@@ -12,6 +10,8 @@ import click
 from console.cli.common import Number
 from console.cli.output.help_text import WholeNumber
 from console.util.own_process import list_termination_signals
+lazy from console.sim.physics.kernel.kernel import PlantedBug
+lazy from console.sim.server import SimServer
 
 MOST_WARM_STORES = 200  # Larger clusters get a shorter warm-up.
 
@@ -87,9 +87,6 @@ def sim(
     bug: str | None,
 ) -> None:
     """Serve a simulated TiKV cluster until interrupted. Prints its addresses, one NAME=VALUE per line."""
-    from console.sim.physics.kernel.kernel import PlantedBug
-    from console.sim.server import SimServer
-
     stop = threading.Event()
     for number in (signal.SIGINT, *list_termination_signals()):
         signal.signal(number, lambda _number, _frame: stop.set())

@@ -1,7 +1,5 @@
 """The `spof` command, which finds single points of failure in the cluster's current state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,11 +1,9 @@
 """The `status` and `services` commands, which print the current state of the cluster and of the integrations."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -57,10 +55,8 @@ from console.storage.database import open_database
 from console.util.formatting import format_outage
 from console.util.own_process import describe_operator
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.session.live import Session
-    from console.session.options import Options
+lazy from console.session.live import Session
+lazy from console.session.options import Options
 
 HOST_WAIT_S = 10.0  # A frozen host is detected only when its first request times out.
 _WORKLOAD_WAIT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.

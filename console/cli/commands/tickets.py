@@ -1,7 +1,5 @@
 """The `tickets` commands, which list and update incident tickets without opening the console."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

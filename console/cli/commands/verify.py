@@ -1,9 +1,7 @@
 """The `verify` command, which checks that the cluster has recovered after a run and prints one line per check."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -27,9 +25,7 @@ from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
 from console.util.own_process import describe_operator
 from console.util.safe_output import clean_line
-
-if TYPE_CHECKING:
-    from console.session.live import Session
+lazy from console.session.live import Session
 
 REGION_COUNT_TIMEOUT_S = 15.0  # PD updates its region counts only periodically.
 _RESULT_WORDS = {CheckStatus.PASS: "PASS", CheckStatus.FAIL: "FAIL", CheckStatus.UNKNOWN: "NOT CHECKED"}

@@ -1,10 +1,7 @@
 """The options that describe the user's application, shared by all commands that can probe one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
@@ -13,14 +10,15 @@ from console.cli.common import ClusterCommand, CommandError, Seconds
 from console.model.exit_codes import ExitCode
 from console.settings import MAX_APP_TIMEOUT_S, MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
 from console.util.structs import replace
+lazy from console.session.clients.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
+lazy from console.session.live import Session
+lazy from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES, Options
+lazy from console.workloads.app.command_line import find_command_mistake
+lazy from console.workloads.app.http_probe import HttpProbe
+lazy from console.workloads.app.interface import asks_for_sql
 
 from .option_groups import Callback, add_options, group_options
 from .option_types import FREE_TEXT
-
-if TYPE_CHECKING:
-    from console.session.clients.application_controller import NotReadyError
-    from console.session.live import Session
-    from console.session.options import Options
 
 _PROBE_OPTIONS = ("--url", "--check")
 
@@ -172,9 +170,6 @@ def _select_simulator(options: Options, application: ApplicationSettings) -> Opt
     if _selects_real_cluster(options):
         remedy = "for other clusters, specify your app with --url or --check"
         raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
-    from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES
-    from console.workloads.app.interface import asks_for_sql
-
     if asks_for_sql(application) and not options.tidb and not options.address:
         options = replace(options, tidb=SIMULATED_SQL_SERVERS, zones=options.zones or SIMULATED_SQL_ZONES)
     return replace(options, sim=True)
@@ -222,9 +217,6 @@ def _find_launch_mistake(application: ApplicationSettings) -> str:
     """
     if not _has_probe(application):
         return ""
-    from console.workloads.app.command_line import find_command_mistake
-    from console.workloads.app.http_probe import HttpProbe
-
     if mistake := find_command_mistake(check=application.check, verify=application.verify):
         return mistake
     try:
@@ -237,8 +229,6 @@ def _find_launch_mistake(application: ApplicationSettings) -> str:
 
 async def require_ready(session: Session, home: Path) -> None:
     """Wait until the session's application is ready, if it has one. Raises CommandError."""
-    from console.session.clients.application_controller import NotReadyError
-
     try:
         await session.application.wait_until_ready()
     except NotReadyError as error:
@@ -247,8 +237,6 @@ async def require_ready(session: Session, home: Path) -> None:
 
 async def report_unready(session: Session, home: Path, error: NotReadyError) -> CommandError:
     """Print the app's last output, save its full logs, and return the error to raise."""
-    from console.session.clients.application_controller import UNREADY_LOGS_FOLDER
-
     if error.output:
         click.echo("\n  | ".join(("last output:", *error.output)), err=True)
     try:

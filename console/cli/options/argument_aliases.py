@@ -1,7 +1,5 @@
 """Accepts common command-line mistakes, such as options placed before the command."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Sequence
 from itertools import pairwise, takewhile

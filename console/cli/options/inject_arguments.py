@@ -1,7 +1,5 @@
 """Parses the arguments of `inject`: fault type, target, duration and parameters."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -21,6 +19,7 @@ from console.model.injections.refusal_code import RefusalCode
 from console.util.formatting import describe_not_found
 from console.util.quantity import parse_quantity
 from console.util.structs import replace
+lazy from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 
 from .option_groups import ClusterArgs
 
@@ -118,7 +117,6 @@ def find_fault(kind: str, target: str) -> Fault:
     """Look up a fault type by name. Raises CommandError if it is unknown."""
     if kind in FAULTS:
         return FAULTS[kind]
-    from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 
     known_kinds = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
     if kind in known_kinds:

@@ -1,17 +1,12 @@
 """The `--load` option, shared by all commands that need traffic."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import click
 
 from console.cli.common import CommandError
 from console.model.exit_codes import ExitCode
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.session.options import Options
+lazy from console.session.options import Options
+lazy from console.workloads.tools.load_command import LoadCommand
 
 load_option = click.option(
     "--load",
@@ -25,7 +20,6 @@ def add_load_command(options: Options, text: str | None) -> Options:
     """Return the session options with the user's load tool, if one was given. Raises CommandError."""
     if text is None:
         return options
-    from console.workloads.tools.load_command import LoadCommand
 
     try:
         LoadCommand(text)

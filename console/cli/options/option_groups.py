@@ -1,7 +1,5 @@
 """Typed groups of command-line options. A command receives each group as one struct, which mypy can check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import wraps
 

@@ -5,8 +5,6 @@ and a command would mistake an unset shell variable for an omitted option. `chec
 command parses its arguments. Numbers, durations, choices and `FREE_TEXT` are exempt, so the last one wins.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The scratch lab options, and the code that starts and removes scratch labs for `up`, `down` and `experiment run`."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -40,6 +38,7 @@ from console.util.input.text_file import read_file
 from console.util.input.toml_text import decode_toml
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.sim.settings import read_election_settings
 
 from .option_groups import Callback, add_options
 from .option_types import UserPath
@@ -184,8 +183,6 @@ def build_request(spec: ScratchSpec, *, like: ScratchRequest) -> ScratchRequest:
 
 def apply_to_simulator(options: Options, lab_args: LabArgs) -> Options:
     """Apply `--set` and the config files to the simulated cluster. Raises CommandError for any other lab option."""
-    from console.sim.settings import read_election_settings
-
     if replace(lab_args, settings=(), store_files=(), member_files=()).is_given:
         reason = "--programs, --docker and --version do not apply to the simulator, and its size options require --sim"
         raise CommandError(f"cannot specify a cluster and a scratch lab: {reason}", ExitCode.USAGE)

@@ -1,13 +1,13 @@
 """Suggestions for an unknown command or option."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Iterable, Sequence
 from difflib import get_close_matches
 from itertools import chain
 
 import click
+
+lazy from console.model.fault_types import FAULTS
 
 # Stricter than difflib's default of 0.6, which suggests `drill` for `kill`.
 MIN_SIMILARITY = 0.75
@@ -47,8 +47,6 @@ def describe_unknown_command(
         words: The unknown command and its arguments.
         load_command: Imports a top-level command.
     """
-    from console.model.fault_types import FAULTS
-
     name, *arguments = words
     error = f"no such command {name!r}"
     has_target = bool(arguments) and not arguments[0].startswith("-")
@@ -92,8 +90,6 @@ def describe_unknown_option(error: click.NoSuchOption) -> str:
 
 
 def _is_fault_parameter(name: str) -> bool:
-    from console.model.fault_types import FAULTS
-
     parameters = chain.from_iterable(fault.params for fault in FAULTS.values())
     return any(parameter.name == name for parameter in parameters)
 

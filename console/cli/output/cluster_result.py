@@ -1,7 +1,5 @@
 """Formats the plan of `cluster test` as text or JSON, and its result as JSON."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Any

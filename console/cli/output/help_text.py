@@ -1,7 +1,5 @@
 """Click classes that keep `--help` readable."""
 
-from __future__ import annotations
-
 import click
 
 MAX_SUMMARY_CHARS = 200

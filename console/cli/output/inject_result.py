@@ -1,9 +1,7 @@
 """Prints the preview and the result of `inject` as text or JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -13,13 +11,12 @@ from console.model.component import format_names
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Preview, Revert
 from console.util.safe_output import clean_line
+lazy from console.model.injections.fault_record import FaultRecord
+lazy from console.model.view import View
+lazy from console.session.live import Session
 
 from .standard_streams import set_exit_code
-
-if TYPE_CHECKING:
-    from console.model.injections.fault_record import FaultRecord
-    from console.model.view import View
-    from console.session.live import Session
+lazy from .watched_impact import impact_to_data, list_impact_lines
 
 _LABEL_WIDTH = 14
 
@@ -112,8 +109,6 @@ def find_record(view: View, injection_id: str) -> FaultRecord | None:
 
 def print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
     """Print the client impact of the watched injections and how they ended, and return the exit code."""
-    from .watched_impact import impact_to_data, list_impact_lines
-
     view = session.view()
     record = find_record(view, ids[0])
     injections = [injection for injection in view.injections if injection.id in ids]

@@ -1,7 +1,5 @@
 """Shows a test's progress on stderr: a live checklist in a terminal, or one line per change in a pipe."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

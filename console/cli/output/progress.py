@@ -1,7 +1,5 @@
 """Shows a progress line on stderr while slow work runs."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

@@ -1,13 +1,11 @@
 """Writes a command's results to the `--junit` and `--html` files, and sends reports to alert routes."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -19,14 +17,16 @@ from console.model.exit_codes import ExitCode
 from console.settings import AlertRoute
 from console.util.safe_output import clean_line
 from console.util.secrets import redact_known_secrets
+lazy from console.experiments.runs.follow_up import has_passed_mandatory_gates
+lazy from console.model.experiment import Run
+lazy from console.model.results.checklist import Checklist
+lazy from console.reports.result_page import build_page
+lazy from console.reports.results import Results, build_junit
+lazy from console.reports.run_report import build_report
+lazy from console.session.options import Options
+lazy from console.ui.results.result_text import write_result
 
 from .standard_streams import get_exit_decision
-
-if TYPE_CHECKING:
-    from console.model.experiment import Run
-    from console.model.results.checklist import Checklist
-    from console.reports.results import Results
-    from console.session.options import Options
 
 MAX_CHANGE_LENGTH = 200
 UNFINISHED = "the command has not finished: it is still running or was killed"
@@ -66,8 +66,6 @@ def pass_results(title_argument: str) -> Callable[[Callable[..., Any]], Callback
 
 
 def print_result(result: Checklist) -> None:
-    from console.ui.results.result_text import write_result
-
     write_result(result, sys.stdout)
 
 
@@ -77,8 +75,6 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     The files are also written beforehand. That way a bad path fails before the run, and a killed process leaves an
     error result instead of a stale one. Raises CommandError.
     """
-    from console.reports.results import Results
-
     if junit is not None and html is not None and junit.resolve() == html.resolve():
         raise CommandError(f"--junit and --html both point to {junit}", ExitCode.USAGE)
     try:
@@ -128,9 +124,6 @@ def describe_ending(ending: BaseException) -> tuple[str, int]:
 
 def write_reports(results: Results, junit: Path | None, html: Path | None) -> None:
     """Write each requested file. Raises OSError listing the files that could not be written."""
-    from console.reports.result_page import build_page
-    from console.reports.results import build_junit
-
     errors = []
     for path, build in ((junit, build_junit), (html, build_page)):
         try:
@@ -153,9 +146,6 @@ def find_route(name: str) -> AlertRoute:
 
 def send_run_report(run: Run, options: Options) -> list[str]:
     """Send a run's report to the `runs` alert routes if its mandatory gates passed. Return a message per route."""
-    from console.experiments.runs.follow_up import has_passed_mandatory_gates
-    from console.reports.run_report import build_report
-
     if not (routes := _list_run_routes(options)):
         return []
     if not has_passed_mandatory_gates(run):

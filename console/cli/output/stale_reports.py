@@ -1,7 +1,5 @@
 """Replaces the reports of an earlier run if a command fails before writing its own, so that CI cannot publish them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path
@@ -9,6 +7,9 @@ from pathlib import Path
 import click
 
 from console.cli.options.option_types import read_values
+lazy from console.reports.results import Results
+
+lazy from .result_output import write_reports
 
 _REPORT_OPTIONS = (click.Option(["--junit"]), click.Option(["--html"]))
 
@@ -18,9 +19,6 @@ def replace_stale_reports(arguments: Sequence[str], code: int) -> None:
     names_by_option, _ = read_values(_REPORT_OPTIONS, arguments)
     if not names_by_option:
         return
-    from console.reports.results import Results
-
-    from .result_output import write_reports
 
     # The error itself is omitted, because it may quote a mistyped command and its secrets.
     problem = f"the command exited with code {code:d} before running anything; see its output for the error"

@@ -1,7 +1,5 @@
 """Wraps stdout and stderr to handle closed or blocked streams, full disks and unencodable characters."""
 
-from __future__ import annotations
-
 import codecs
 import contextlib
 import errno

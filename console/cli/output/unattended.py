@@ -1,7 +1,5 @@
 """Gives every fault a watchdog again, whichever command runs next, and reports it."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from contextlib import closing, suppress
@@ -13,16 +11,15 @@ from console.model.fault import LIVE_CONDITION
 from console.settings import get_state_dir
 from console.util.data_folder import BACKLOG_FOLDER, DATABASE_FILE
 from console.util.safe_output import clean_line
+lazy from console.cli.common import run_async
+lazy from console.session.crash_recovery.unattended import attend_faults
+lazy from console.storage import StorageError
 
 
 def replace_lost_watchdogs() -> bool:
     """Start a watchdog for each fault that has neither one nor its console. Return whether such a fault is overdue."""
     if not _may_have_work(get_state_dir()):
         return False
-    from console.cli.common import run_async
-    from console.session.crash_recovery.unattended import attend_faults
-    from console.storage import StorageError
-
     try:
         faults = run_async(attend_faults())
     except StorageError:  # Each command reports an unreadable journal in its own way.

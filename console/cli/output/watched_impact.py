@@ -1,7 +1,5 @@
 """Reports the client impact of a fault that `inject --watch` has followed, and what it could not measure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

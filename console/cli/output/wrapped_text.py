@@ -1,7 +1,5 @@
 """Wraps text to the terminal width."""
 
-from __future__ import annotations
-
 import shutil
 import textwrap
 

@@ -1,7 +1,5 @@
 """Renders views with a headless console app, and returns the terminal output or an SVG image."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from typing import cast
 

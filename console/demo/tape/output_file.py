@@ -1,7 +1,5 @@
 """Formats asciicast v2 and v3 files (see docs.asciinema.org) and writes them atomically."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Renders a finished demo or a session recording as an asciicast file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import accumulate

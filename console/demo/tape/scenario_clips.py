@@ -1,7 +1,5 @@
 """Edits the recording of a cluster test or app test: one captioned clip for each scenario, and then the result."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Every frame is the dashboard at one recorded moment, so its clock and all durations stay true.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs demos and throwaway sessions in virtual time. They store nothing in the data directory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

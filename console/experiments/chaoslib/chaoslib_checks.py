@@ -4,13 +4,20 @@ chaoslib stops at the first error, so each part is validated separately, followe
 the modules that the file references, so it runs in a subprocess (see `chaoslib_child.py`).
 """
 
-from __future__ import annotations
-
 import copy
 import importlib
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
+
+lazy from chaoslib.activity import ensure_activity_is_valid
+lazy from chaoslib.configuration import load_configuration
+lazy from chaoslib.control import validate_controls
+lazy from chaoslib.exceptions import ChaosException
+lazy from chaoslib.experiment import ensure_experiment_is_valid
+lazy from chaoslib.extension import validate_extensions
+lazy from chaoslib.hypothesis import ensure_hypothesis_is_valid, ensure_hypothesis_tolerance_is_valid
+lazy from chaoslib.secret import load_secrets
 
 from console.util.input.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
@@ -60,8 +67,6 @@ def _run_check(path: str, check: Callable[[], Any]) -> Iterator[FieldProblem]:
 
 
 def _describe_error(error: Exception) -> str:
-    from chaoslib.exceptions import ChaosException
-
     message = clean_line(" ".join(str(error).split()), 300)
     if isinstance(error, ChaosException) and message:
         return message
@@ -71,8 +76,6 @@ def _describe_error(error: Exception) -> str:
 
 
 def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    from chaoslib.extension import validate_extensions
-
     for name, kind, description in (
         ("configuration", dict, "a mapping"),
         ("secrets", dict, "a mapping"),
@@ -95,9 +98,6 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
 
 
 def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    from chaoslib.configuration import load_configuration
-    from chaoslib.secret import load_secrets
-
     given_configuration = dict(variables.get("configuration") or {})
     secrets = dict(variables.get("secrets") or {})
     for key, value in read_mapping(experiment.get("configuration")).items():
@@ -117,8 +117,6 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
 
 
 def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    from chaoslib.hypothesis import ensure_hypothesis_is_valid, ensure_hypothesis_tolerance_is_valid
-
     block = experiment.get(_HYPOTHESIS)
     if not isinstance(block, dict):
         return
@@ -158,8 +156,6 @@ def _collect_referable_names(experiment: Mapping[str, Any]) -> set[str]:
 
 
 def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
-    from chaoslib.activity import ensure_activity_is_valid
-
     if not isinstance(activity, dict):
         yield path, "an activity must be a mapping"
         return
@@ -226,8 +222,6 @@ def _iterate_control_owners(experiment: Mapping[str, Any]) -> Iterator[tuple[str
 
 
 def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldProblem]:
-    from chaoslib.control import validate_controls
-
     if not isinstance(control, dict):
         yield path, "a control must be a mapping"
         return
@@ -250,8 +244,6 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
 
 def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
     """Validate the whole file, to catch errors that the per-part checks miss."""
-    from chaoslib.experiment import ensure_experiment_is_valid
-
     given_configuration = variables.get("configuration") or {}
     kept_configuration = {
         k: v for k, v in read_mapping(experiment.get("configuration")).items() if k not in given_configuration

@@ -5,8 +5,6 @@ separate threads because activities may run in parallel. The process lasts for t
 modules and controls keep their state between calls.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import os
@@ -15,6 +13,16 @@ import sys
 import threading
 from collections.abc import Callable, Mapping
 from typing import Any, TextIO
+
+lazy from chaoslib.activity import execute_activity
+lazy from chaoslib.caching import cache_activities, lookup_activity
+lazy from chaoslib.configuration import load_configuration, load_dynamic_configuration
+lazy from chaoslib.control import Control, cleanup_controls, initialize_controls
+lazy from chaoslib.exceptions import ActivityFailed, InterruptExecution
+lazy from chaoslib.hypothesis import run_steady_state_hypothesis
+lazy from chaoslib.run import EventHandlerRegistry, initialize_run_journal
+lazy from chaoslib.secret import load_secrets
+lazy from chaoslib.types import Dry
 
 from console.experiments.runtime_block import is_dry
 
@@ -41,8 +49,6 @@ def given(value: Any = None) -> Any:
     Built-in hypothesis probes are replaced with calls to this function, so that they use the run's current sample.
     """
     if value is None:
-        from chaoslib.exceptions import ActivityFailed
-
         raise ActivityFailed("could not be measured")
     return value
 
@@ -51,12 +57,6 @@ class OpenedExperiment:
     """An experiment with its configuration, secrets and controls loaded."""
 
     def __init__(self, experiment: dict[str, Any], variables: Mapping[str, Any], dry: str) -> None:
-        from chaoslib.caching import cache_activities
-        from chaoslib.configuration import load_configuration, load_dynamic_configuration
-        from chaoslib.run import EventHandlerRegistry, initialize_run_journal
-        from chaoslib.secret import load_secrets
-        from chaoslib.types import Dry
-
         self.experiment = {k: v for k, v in experiment.items() if v is not None}
         declared_configuration = self.experiment.get("configuration") or {}
         loaded_configuration = load_configuration(
@@ -74,20 +74,13 @@ class OpenedExperiment:
         cache_activities(self.experiment)
 
     def start_controls(self) -> None:
-        from chaoslib.control import initialize_controls
-
         initialize_controls(self.experiment, self.configuration, self.secrets, event_registry=self._events)
 
     def clean_up_controls(self) -> None:
-        from chaoslib.control import cleanup_controls
-
         cleanup_controls(self.experiment)
 
     def run_activity(self, activity: Mapping[str, Any], part: str) -> dict[str, Any]:
         """Run an activity with its controls."""
-        from chaoslib.activity import execute_activity
-        from chaoslib.types import Dry
-
         resolved_activity = self._resolve_reference(activity)
         bare_activity = {k: v for k, v in resolved_activity.items() if k != "dry"}
         # The protocol handles pauses itself, so that it can end them early.
@@ -100,8 +93,6 @@ class OpenedExperiment:
 
     def evaluate_hypothesis(self, sample: Mapping[str, Any], phase: str) -> dict[str, Any]:
         """Check every probe against its tolerance. Built-in probes take their values from `sample`."""
-        from chaoslib.hypothesis import run_steady_state_hypothesis
-
         block = self.experiment["steady-state-hypothesis"]
         probes = [_answer_from_sample(p, sample) for p in block["probes"]]
         probe_experiment = {**self.experiment, "steady-state-hypothesis": {**block, "probes": probes}}
@@ -120,8 +111,6 @@ class OpenedExperiment:
 
     def apply_controls(self, level: str, scope: str, path: str, state: Any) -> dict[str, Any]:
         """Apply the `before` or `after` controls for one level."""
-        from chaoslib.control import Control
-
         context = self._resolve_reference(find_activity(self.experiment, path)) if path else self.experiment
         control = Control()
         if scope == "before":
@@ -139,8 +128,6 @@ class OpenedExperiment:
         return {}
 
     def _resolve_reference(self, activity: Any) -> Any:
-        from chaoslib.caching import lookup_activity
-
         ref = activity.get("ref") if isinstance(activity, Mapping) else None
         if not ref:
             return activity
@@ -215,8 +202,6 @@ class ToolkitServer:
             threading.Thread(target=self._handle_request, args=(question,), daemon=True).start()
 
     def _handle_request(self, request: Mapping[str, Any]) -> None:
-        from chaoslib.exceptions import InterruptExecution
-
         operation: Callable[[Mapping[str, Any]], dict[str, Any]] = getattr(self, f"_{request['op']}")
         try:
             response = operation(request)

@@ -1,7 +1,5 @@
 """Builds a run's journal in the format of chaostoolkit-lib 1.44, so that Chaos Toolkit's report tools can read it."""
 
-from __future__ import annotations
-
 import datetime
 import platform
 from collections.abc import Mapping, Sequence

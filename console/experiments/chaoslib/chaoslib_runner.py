@@ -4,8 +4,6 @@ The isolation keeps an activity from blocking, crashing or impersonating the con
 request times out, the subprocess and its children are killed, and the next request starts a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ A secret of at least `MIN_SECRET_LENGTH` characters is redacted wherever it appe
 mangle unrelated text, so the entire output of any activity that receives it is withheld instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

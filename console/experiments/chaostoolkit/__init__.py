@@ -4,9 +4,11 @@ Each activity runs the console CLI in a subprocess. Every injection is therefore
 journal, and reverted by the watchdog if `chaos` is killed.
 """
 
-from __future__ import annotations
-
 from typing import Any
+
+lazy from chaoslib.discovery.discover import discover_actions, discover_probes, initialize_discovery_result
+
+lazy from console import __version__
 
 __all__ = ["discover"]
 
@@ -14,9 +16,6 @@ __all__ = ["discover"]
 def discover(discover_system: bool = True) -> Any:
     """List the activities for `chaos discover console.experiments.chaostoolkit --no-install`."""
     del discover_system
-    from chaoslib.discovery.discover import discover_actions, discover_probes, initialize_discovery_result
-
-    from console import __version__
 
     discovery = initialize_discovery_result("chaos-console", __version__, "tikv")
     discovery["activities"].extend(discover_actions("console.experiments.chaostoolkit.actions"))

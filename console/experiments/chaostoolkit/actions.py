@@ -1,7 +1,5 @@
 """Chaos Toolkit actions that inject and revert the console's faults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

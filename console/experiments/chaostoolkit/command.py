@@ -1,7 +1,5 @@
 """Runs console CLI commands for Chaos Toolkit activities, parsing their JSON output and raising ActivityFailed."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Chaos Toolkit probes that report the cluster state as measured by the console."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

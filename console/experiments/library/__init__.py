@@ -4,8 +4,6 @@ All of them run on the simulator, except for `infra-tidb-*`, which needs TiDB, a
 TiKV failures in a dedicated scratch lab. See docs/findings.md.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 LIBRARY_FOLDER = Path(__file__).parent

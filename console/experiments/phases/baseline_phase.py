@@ -1,7 +1,5 @@
 """The first phase of a run: checks that the cluster is steady before anything is injected, and writes the canary."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from console.experiments.criteria import list_deviations

@@ -3,8 +3,6 @@
 The console's injections are handled separately, and are always reverted before these rollbacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.experiments.run_state import RunContext, RunInterruptedError, RunState

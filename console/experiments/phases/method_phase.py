@@ -1,7 +1,5 @@
 """Runs the method of an experiment: its injections, reverts and custom activities, with their controls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The last phase of a run: waits for the steady state to return after the revert, and verifies the canary."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.experiments.criteria import list_deviations

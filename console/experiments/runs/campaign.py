@@ -1,7 +1,5 @@
 """Runs a campaign's experiments in sequence, saving its state before and after each so that it can be resumed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,13 +3,10 @@
 The result goes into `Cluster.client_use`, where `client_evidence.check_workload_use` and the views read it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import statistics
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from console.experiments.client_evidence import find_min_requests, has_added_requests
 from console.model.application import APPLICATION, PROBES_PER_S
@@ -23,12 +20,10 @@ from console.session.clients.load_tool_controller import LoadToolController
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
 from console.workloads.app.command_line import uses_sql_endpoint
+lazy from console.tidb.sql_probe import SqlProbe
 
 from .harness import RunHarness
 from .request_meter import Readings, RequestMeter, compute_rates
-
-if TYPE_CHECKING:
-    from console.tidb.sql_probe import SqlProbe
 
 LOG = logging.getLogger(__name__)
 WINDOWS_WITHOUT = 5
@@ -103,7 +98,6 @@ async def _log_in(harness: RunHarness, tool: LoadToolController) -> SqlProbe | N
     """Return a verified login to this cluster, or None if it has no TiDB or the user has given no working login."""
     if not has_tidb(harness.session.cluster):
         return None
-    from console.tidb.sql_probe import SqlProbe
 
     lab = harness.actor.lab
     try:

@@ -1,7 +1,5 @@
 """Collects the versions, configs and log tails of a lab's servers for run reports and archives."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 

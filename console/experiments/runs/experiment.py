@@ -1,7 +1,5 @@
 """Runs an experiment in a session, writes its files, and stores it in the database."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

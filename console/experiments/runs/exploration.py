@@ -3,8 +3,6 @@
 Each round and each shrinking attempt is a separate experiment with its own file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

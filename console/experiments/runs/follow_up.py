@@ -4,8 +4,6 @@ Reports are copied to `outbox/reports/` in the data directory, where a job or a 
 run keeps its own copies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

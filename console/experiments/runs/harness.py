@@ -1,7 +1,5 @@
 """The dependencies and steps shared by experiments, campaigns, explorations and trials."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,12 +1,9 @@
 """Runs library experiments from the UI, one at a time, and tracks their progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.model.checks import CheckStatus
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
@@ -25,11 +22,15 @@ from console.storage.audit_log import audit
 from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.experiments import library
+lazy from console.experiments.parser import read_document
+lazy from console.experiments.validation import check_experiment
 
 from .harness import RunHarness
-
-if TYPE_CHECKING:
-    from ..run_state import RunState
+lazy from ..run_state import RunState
+lazy from .experiment import audit_refusal, find_disarmed_refusal, run_experiment
+lazy from .live_status import find_phase_end, read_live_status
+lazy from .verification import check_cluster
 
 ReportSender = Callable[[Run], Sequence[str]]  # A blocking call that returns timeline messages.
 
@@ -59,8 +60,6 @@ class LibraryExperiments:
 
     def begin(self, name: str) -> None:
         """Start an experiment. Raises RefusedError."""
-        from .experiment import audit_refusal, find_disarmed_refusal
-
         experiment = _find_in_library(name)
         if experiment is None:
             raise RefusedError(f"unknown experiment {clean_line(name, 60)}")
@@ -84,8 +83,6 @@ class LibraryExperiments:
     async def confirm_rollback(self) -> None:
         """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
 
-        from .verification import check_cluster
-
         if self.run is None or not self.run.awaits_confirmation:
             raise RefusedError("no rollback to confirm")
         actor = RunHarness(self._session, self._home).actor
@@ -107,8 +104,6 @@ class LibraryExperiments:
         self._session.report_action(f"confirmed the rollback of run {self._run_id}")
 
     async def _run_experiment(self, harness: RunHarness, experiment: Experiment) -> None:
-        from .experiment import run_experiment
-
         def add_step(event: str, detail: str) -> None:
             if self.run is not None:
                 step = (self._session.now(), event, clean_line(detail, 300))
@@ -151,8 +146,6 @@ class LibraryExperiments:
 
     def _update_status(self, state: RunState) -> None:
         """Update the gauges, criteria and gates from the run's current state."""
-        from .live_status import find_phase_end, read_live_status
-
         status = read_live_status(state)
         if self.run is not None:
             self.run = replace(
@@ -183,10 +176,6 @@ def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool 
 
 @cache
 def _load_library() -> tuple[Experiment, ...]:
-    from console.experiments import library
-    from console.experiments.parser import read_document
-    from console.experiments.validation import check_experiment
-
     results = (check_experiment(read_document(path)) for path in library.list_files())
     return tuple(e for e in results if isinstance(e, Experiment))
 

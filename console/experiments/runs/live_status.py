@@ -1,7 +1,5 @@
 """Computes the live status of a run in progress: its phase, gauges, criteria and gates."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.experiment import CriterionVerdict, GateResult

@@ -3,8 +3,6 @@
 A total can hide a small client on a busy cluster, so requests are also counted by table, statement and local process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -13,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from console.experiments.client_evidence import Rates
 from console.faults.server_endpoint import open_store_endpoint
@@ -24,11 +22,10 @@ from console.monitor.observe.tidb_metrics import count_store_requests
 from console.monitor.observe.tikv_metrics import reduce_metrics
 from console.tikv.address import join_address, split_address
 from console.workloads.tools.tcp_connections import Connection, list_connections, list_tree_sockets, map_socket_owners
+lazy from console.tidb.sql_catalog import count_statements
+lazy from console.tidb.sql_probe import SqlProbe, find_server_address
 
 from .harness import RunHarness
-
-if TYPE_CHECKING:
-    from console.tidb.sql_probe import SqlProbe
 
 LOG = logging.getLogger(__name__)
 WINDOW_S = 2.0
@@ -89,8 +86,6 @@ class RequestMeter:
                 endpoint = await open_store_endpoint(self._lab, server, "")
                 await self._add_address(join_address(endpoint.host, endpoint.port))
             else:
-                from console.tidb.sql_probe import find_server_address
-
                 await self._add_address(await find_server_address(self._lab, server))
 
     async def _add_address(self, address: str) -> None:
@@ -166,8 +161,6 @@ class RequestMeter:
 
 async def _count_statements(sql: SqlProbe) -> _Counts:
     """Count the statements on stored tables. One like `SELECT 1` can succeed while the data is unavailable."""
-    from console.tidb.sql_catalog import count_statements
-
     async with sql.inspect() as session:
         groups = await count_statements(session)
     counts = _Counts()

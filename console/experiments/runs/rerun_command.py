@@ -1,7 +1,5 @@
 """Builds the command that repeats a run on an equivalent cluster."""
 
-from __future__ import annotations
-
 import shlex
 
 from console import __version__

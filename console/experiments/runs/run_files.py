@@ -1,7 +1,5 @@
 """Writes the files of a finished run to its directory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Provides a workload for a run on an idle cluster, because a baseline cannot be measured without one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from console.experiments.phases.baseline_phase import MAX_WARM_UP_S

@@ -1,7 +1,5 @@
 """Integrates the user's app with an experiment: readiness check, data verification and rerun options."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 

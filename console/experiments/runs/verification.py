@@ -1,7 +1,5 @@
 """Verifies the state after a run: cluster health, fault leftovers, error logs and the run's own files."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import json

@@ -1,7 +1,5 @@
 """Answers a question by streaming a response from a model, a recording or the built-in rules."""
 
-from __future__ import annotations
-
 import logging
 import os
 import time

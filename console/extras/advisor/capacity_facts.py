@@ -1,7 +1,5 @@
 """Facts about capacity: disk space and growth, peak throughput, redundancy and load balance."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Sequence

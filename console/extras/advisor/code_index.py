@@ -1,7 +1,5 @@
 """Searches the console's modules by the words in their paths and module docstrings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache

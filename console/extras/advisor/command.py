@@ -1,7 +1,5 @@
 """The `ask` command, which answers natural-language questions without changing the cluster."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys
@@ -10,7 +8,6 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct, to_builtins
@@ -46,15 +43,13 @@ from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.database import open_database
 from console.util.markdown import unescape
+lazy from console.session.live import Session
 
 from .file_facts import read_attached_file
 from .manual_facts import wrap_sections
 from .prompts import DEFAULT_MODE, load_modes, translate_question
 from .service import build_offline_advisor
 from .topic_choice import describe_unknown_command
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two client reports
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart

@@ -1,7 +1,5 @@
 """Facts about the console's design: relevant packages, modules, dependencies and extension guides."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

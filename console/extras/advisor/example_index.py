@@ -4,8 +4,6 @@ Scores are reweighted with naive Bayes over all of a topic's examples, so that o
 result.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence

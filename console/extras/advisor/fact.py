@@ -1,7 +1,5 @@
 """The facts that an answer is based on, with their sources, and the interfaces that provide them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from string.templatelib import Template

@@ -1,7 +1,5 @@
 """Facts about fault types: effects, symptoms, remediation and how to distinguish similar ones."""
 
-from __future__ import annotations
-
 import re
 
 from console.model.component import Role

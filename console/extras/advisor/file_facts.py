@@ -1,7 +1,5 @@
 """Facts about an attached file (`request.material`). Detects the file type and runs the matching checks."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import stat

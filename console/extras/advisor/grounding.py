@@ -3,8 +3,6 @@
 Component names, tickets and numbers must appear in the facts given to the model, and suggested commands must exist.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Facts from stored history: tickets, runs, reports and the operator's drills."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter

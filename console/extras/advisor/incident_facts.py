@@ -1,7 +1,5 @@
 """Facts about an incident: detection times, alternative diagnoses, logs and recommended actions."""
 
-from __future__ import annotations
-
 from string.templatelib import Template
 from typing import NamedTuple
 

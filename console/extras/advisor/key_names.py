@@ -1,7 +1,5 @@
 """Finds the keys that a question mentions, and looks them up in the manual's key reference."""
 
-from __future__ import annotations
-
 import re
 
 from .manual_pages import read_whole_sections

@@ -1,7 +1,5 @@
 """Facts from the current view of the cluster and session, such as health, incidents and why injection is blocked."""
 
-from __future__ import annotations
-
 import re
 from string.templatelib import Template
 

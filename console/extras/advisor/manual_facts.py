@@ -1,7 +1,5 @@
 """Facts from the manual sections that match a question."""
 
-from __future__ import annotations
-
 import textwrap
 from string.templatelib import Template
 

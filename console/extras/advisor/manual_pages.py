@@ -1,7 +1,5 @@
 """Loads the manual and splits its pages into sections and lines."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator

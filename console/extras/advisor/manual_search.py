@@ -11,8 +11,6 @@ it cannot tell `k` from `K`. To match exactly, the index and the query both cont
 by `_encode_exact_name`.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import threading

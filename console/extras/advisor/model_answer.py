@@ -1,7 +1,5 @@
 """Answers a question with a language model: builds the prompt with numbered facts, streams and checks the reply."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from secrets import token_hex

@@ -1,7 +1,5 @@
 """Records model answers and replays them at reading speed for offline demos, labeled as recorded."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator

@@ -1,7 +1,5 @@
 """Builds a rule-based answer from facts selected by the question's topic or the mode's sections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from string.templatelib import Template

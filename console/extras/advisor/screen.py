@@ -1,7 +1,5 @@
 """The screen that streams an advisor answer and lists its suggested commands, which `enter` runs."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from functools import partial
 

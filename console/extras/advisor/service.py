@@ -1,9 +1,5 @@
 """Builds advisors for live sessions, recordings and offline use. An advisor sees only what the operator can see."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.fact import FactSources
 from console.model.session.session_api import SessionApi
@@ -15,11 +11,9 @@ from console.session.history.tickets import Tickets
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database
 from console.util.structs import replace
+lazy from console.session.resources import SessionResources
 
 from .advisor import Conversations
-
-if TYPE_CHECKING:
-    from console.session.resources import SessionResources
 
 
 def build_advisor(

@@ -1,7 +1,5 @@
 """Facts about the whole system: its components, the generated system document and the chat bot's invitation URL."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from pathlib import Path

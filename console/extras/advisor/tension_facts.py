@@ -3,8 +3,6 @@
 The advisor's `tension` topic shows them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,7 +1,5 @@
 """Decides whether a question is about the cluster's state or history, and picks its topic from the examples."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

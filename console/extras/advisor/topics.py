@@ -1,7 +1,5 @@
 """Maps each topic to the function that gathers its facts, for free-form questions and for mode sections."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 

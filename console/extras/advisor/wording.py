@@ -1,7 +1,5 @@
 """Parses a natural-language question to find the components, fault types and tickets that it mentions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

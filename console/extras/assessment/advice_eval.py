@@ -1,7 +1,5 @@
 """Evaluates the advisor on known-answer questions, using the rules, a mock model or a real model."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,7 +1,5 @@
 """Sets up the context for an evaluation question: a simulated cluster in virtual time, and its stored history."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Security self-tests that attack the console's own components over the loopback interface."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hmac
@@ -18,8 +16,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from datetime import UTC, datetime
 from typing import Any
 
+lazy import aiohttp
+lazy from aiohttp import web
+
 from console.model.session.session_events import RepositoryEvent
 from console.util.own_process import build_own_command, build_own_environment
+lazy from console.extras.watch.endpoints import Endpoints
+lazy from console.extras.watch.github.webhook import Webhook
+lazy from console.sim.server import SimServer
 
 from . import foreign_user
 
@@ -35,8 +39,6 @@ ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # Unicode categories th
 
 async def _try_forged_deliveries() -> tuple[bool, str]:
     """Send unsigned, forged, tampered, expired and duplicate requests to the console's GitHub webhook."""
-    import aiohttp
-
     secret = secrets.token_hex()
     stored_names = set[str]()
 
@@ -87,11 +89,6 @@ async def _serve_webhook(
     secret: str, save_event: Callable[[str, RepositoryEvent], Awaitable[bool]]
 ) -> AsyncIterator[str]:
     """Serve the webhook as `watch` does, and yield its URL."""
-    from aiohttp import web
-
-    from console.extras.watch.endpoints import Endpoints
-    from console.extras.watch.github.webhook import Webhook
-
     app = web.Application()
     app.add_routes(Endpoints({HOOK_PATH: Webhook(secret, "", save_event).handle_request}).routes)
     runner = web.AppRunner(app, access_log=None)
@@ -106,7 +103,6 @@ async def _serve_webhook(
 
 async def _try_harmful_name() -> tuple[bool, str]:
     """Put terminal escape sequences in a container name, and check that `status` does not print them."""
-    from console.sim.server import SimServer
 
     def rename(world: Any) -> None:
         world.find_container("tikv2").labels["com.docker.compose.service"] = HARMFUL_NAME
@@ -131,8 +127,6 @@ async def _try_harmful_name() -> tuple[bool, str]:
 
 async def _try_foreign_requests() -> tuple[bool, str]:
     """Request the web UI with a missing token, a wrong token, and a foreign Host or Origin header."""
-    import aiohttp
-
     with socket.create_server(("127.0.0.1", 0)) as listener:  # find a free port
         port = listener.getsockname()[1]
     with _make_home() as environment:
@@ -173,8 +167,6 @@ async def _try_foreign_requests() -> tuple[bool, str]:
 
 def _try_foreign_user() -> tuple[bool | None, str]:
     """Check that another local user cannot access the simulator's Docker socket or PD port."""
-    from console.sim.server import SimServer
-
     with SimServer() as server:
         path = server.addresses.docker_host.removeprefix("unix://")
         port = int(server.addresses.pd["pd0"].rpartition(":")[2])

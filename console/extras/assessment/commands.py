@@ -1,10 +1,7 @@
 """The `catalogue` and `dev advice` commands, which test diagnoses and advisor answers against known cases."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import to_builtins
@@ -27,9 +24,12 @@ from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import trials
 from console.util.formatting import find_nearest
+lazy from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
+lazy from console.extras.assessment.scripted_model import answer_from_facts
+lazy from console.extras.assessment.trial import TrialVerdict, run_trials
+lazy from console.sim.evaluate import harness
 
-if TYPE_CHECKING:
-    from console.extras.assessment.trial import TrialVerdict
+lazy from .trial import CHECKED_APART
 
 _AVAILABILITY_TEXTS = {"live": "can be injected live", "simulated": "simulated only", "neither": "cannot be injected"}
 
@@ -54,9 +54,6 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
 
     A model answers if it is enabled.
     """
-    from console.extras.assessment.advice_eval import MIN_CORRECT_SHARE, score_advisor
-    from console.extras.assessment.scripted_model import answer_from_facts
-
     if scripted:
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the local mock server accepts any key
     chosen_worlds = [world for world in load_worlds(group) if world.quick or not quick]
@@ -100,8 +97,6 @@ def _load_scenarios() -> dict[str, Scenario]:
 
 def _explain_not_checkable(scenario: Scenario) -> str:
     """Return why the scenario cannot be checked, or an empty string if it can."""
-    from .trial import CHECKED_APART
-
     return "" if scenario.id in CHECKED_APART else scenario.not_checkable
 
 
@@ -195,9 +190,6 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     A mode is defended if it is detected and correctly diagnosed with no false alarm. Exits 1 if a critical or
     requested mode fails. Results are saved; `M` in the console shows the trend.
     """
-    from console.extras.assessment.trial import run_trials
-    from console.sim.evaluate import harness
-
     chosen_scenarios = list(_load_scenarios().values()) if id_ == "all" else [_find_scenario(id_)]
     mode = "data-plane" if blind else "host-aware"
     try:

@@ -3,8 +3,6 @@
 The arguments are the UID, the socket path and PD's loopback port. It prints one result line per target.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

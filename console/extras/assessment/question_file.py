@@ -3,8 +3,6 @@
 Each file describes one situation (a "world"): faults on a simulated cluster, stored history, and the questions to ask.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

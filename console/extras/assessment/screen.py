@@ -1,7 +1,5 @@
 """The failure modes screen, which shows each mode's latest and past test results. `enter` runs a test."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from textual import on

@@ -1,7 +1,5 @@
 """A mock model with scripted answers, served over the real API protocol for end-to-end testing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

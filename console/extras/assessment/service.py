@@ -1,7 +1,5 @@
 """Lists failure modes and their results for the UI, and runs their tests in a subprocess."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

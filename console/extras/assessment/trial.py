@@ -4,12 +4,9 @@ Modes without a single expected diagnosis have a dedicated check, which verifies
 failure and the absence of false alarms.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from random import Random
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -23,13 +20,12 @@ from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
 from console.sim.scenarios import Scenario
+lazy from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+lazy from console.session.live import Session
+lazy from console.session.simulation.world_lab import WorldLab
 
 from .attacks import ATTACKS
 from .service import is_critical
-
-if TYPE_CHECKING:
-    from console.session.live import Session
-    from console.session.simulation.world_lab import WorldLab
 
 SETTLE_S = 8.0
 MIN_MEMORY_SHARE = 0.9  # fraction of the memory limit at which a store is close to an OOM kill
@@ -187,14 +183,11 @@ def run_check(scenario: str, seed: int) -> SpecialCheckResult:
     """Run a dedicated check. This starts its own event loop, so it cannot be called from a running one."""
     if scenario in ATTACKS:
         return SpecialCheckResult(*asyncio.run(ATTACKS[scenario]()))
-    from console.demo.tape.virtual_session import run_in_virtual_time
 
     return run_in_virtual_time(_run_check(scenario, seed))
 
 
 async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
-    from console.demo.tape.virtual_session import get_world_lab, open_virtual_session
-
     async with open_virtual_session(seed) as session:
         lab = get_world_lab(session)
         stage = _Stage(session, lab, lab.world, Random(f"{scenario}/{seed}"))

@@ -3,8 +3,6 @@
 Every `consume_*` call marks its fields as handled. Fields that stay unhandled are reported as differences.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Collects the faults converted from another tool's file, and builds a single experiment from them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

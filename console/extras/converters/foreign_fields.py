@@ -4,8 +4,6 @@ A field is handled once a converter has consumed it, ignored it or reported it. 
 reported as a difference between the original file and the converted experiment.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 Chaos Toolkit files only need the console's extension block. Other formats are converted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

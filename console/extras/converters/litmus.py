@@ -1,7 +1,5 @@
 """Converts LitmusChaos engines and experiments (docs/facts/other-tools.md 2)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from functools import partial

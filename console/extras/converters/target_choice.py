@@ -1,7 +1,5 @@
 """Converts another tool's pod selectors into a console target selector, inferring roles from labels and names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

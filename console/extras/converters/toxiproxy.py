@@ -1,7 +1,5 @@
 """Converts Toxiproxy proxies and their toxics (docs/facts/other-tools.md 3)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from console.model.component import Role

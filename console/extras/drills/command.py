@@ -1,7 +1,5 @@
 """The `drill` command, for practicing fault diagnosis on a simulated cluster and tracking progress."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
@@ -51,14 +49,16 @@ from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt,
 from console.storage.fault_times import end_drill_tickets
 from console.util.formatting import format_utc_minute
 from console.util.pending_input import discard_pending_input
+lazy from console.extras.drills.drill_attempt import DrillAttempt
+lazy from console.extras.drills.hidden_events import HiddenEvents
+lazy from console.sim.server import SimServer
 
 from .drill_score import DrillAnswer
+lazy from .scripted_operator import try_drill
 
 
 def run_drill_screen(drill: Drill, seed: int) -> int:
     """Run the drill until the console is closed, and return the exit code."""
-    from console.sim.server import SimServer
-
     server = SimServer(seed=seed, engine="27.5")
     address = server.start()
     options = build_options(
@@ -69,9 +69,6 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
     recording_paths: list[str] = []
 
     async def connect() -> SessionApi:
-        from console.extras.drills.drill_attempt import DrillAttempt
-        from console.extras.drills.hidden_events import HiddenEvents
-
         session = await start_session(options)
         if session.recording is not None:
             recording_paths.append(str(session.recording.path))
@@ -219,8 +216,6 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
 
 
 def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
-    from .scripted_operator import try_drill
-
     results = []
     for name in names:
         if name not in load_drills():

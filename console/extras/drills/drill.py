@@ -1,7 +1,5 @@
 """The schema and loader for drill files, which define the goal, hidden events, correct answers and task."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Literal

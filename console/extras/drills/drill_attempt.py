@@ -1,17 +1,15 @@
 """Runs a drill in a session: shows the goal, hides the console's diagnosis and scores the answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_level import Level, is_console_delayed
 from console.model.platform import PlatformError
 from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet
 from console.util.structs import replace
+lazy from console.session.live import Session
 
 from .drill import LEVEL_NAMES
 from .drill_score import (
@@ -28,9 +26,6 @@ from .drill_score import (
 from .hidden_events import HiddenEvents, RepairError, parse_repair, repair_component
 from .post_mortem_review import PostMortem, build_post_mortem, evaluate_sections
 from .task_watch import TaskWatch
-
-if TYPE_CHECKING:
-    from console.session.live import Session
 
 CHECK_PERIOD_S = 0.25
 START_TIMEOUT_S = 60.0

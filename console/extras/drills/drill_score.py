@@ -1,7 +1,5 @@
 """Scores a drill: up to 100 points for the answer, task and speed, minus the cost of hints."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from enum import StrEnum

@@ -1,23 +1,19 @@
 """Applies a drill's hidden faults to the simulated cluster on schedule, and runs the learner's repair commands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from console.sim.evaluate.staged_changes import Undo
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.sim.physics.world import World
 from console.util.formatting import describe_not_found
+lazy from console.faults.lab import Lab
 
 from .drill import NO_FAULT, Drill
-
-if TYPE_CHECKING:
-    from console.faults.lab import Lab
 
 REPAIRS = ("unpause", "start", "restart", "connect")
 # Runs a function on the world, in the world's thread if it has one.

@@ -1,9 +1,5 @@
 """Wraps a session for a drill, exposing all measurements but hiding the console's diagnoses."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.observation import DOCKER
 from console.model.session.session_api import AdvisorApi, Demo, Live, LookupsApi, ModelConsent, Transport, TrialsApi
 from console.model.view import View
@@ -12,12 +8,9 @@ from console.session.history.lookups import AuditReader, Lookups
 from console.session.history.text_search import TextSearch
 from console.session.history.tickets import Tickets
 from console.util.structs import replace
+lazy from console.session.live import Session
 
-if TYPE_CHECKING:
-    from console.session.live import Session
-
-    from .drill_attempt import DrillAttempt
-
+lazy from .drill_attempt import DrillAttempt
 
 _REVEALING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
 

@@ -1,7 +1,5 @@
 """Tracks a learner's progress, chooses the next drill and issues certificates."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Sequence

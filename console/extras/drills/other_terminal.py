@@ -1,13 +1,10 @@
 """Controls a running drill from another terminal, using request and reply files in the data directory."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -15,8 +12,7 @@ from console.model.view import DrillSheet
 from console.util.data_folder import make_private_folder
 from console.util.input import caps, text_file
 
-if TYPE_CHECKING:
-    from .drill_attempt import DrillAttempt
+lazy from .drill_attempt import DrillAttempt
 
 EXCHANGE_FOLDER = "drill"
 SHEET_FILE = "sheet.json"

@@ -1,7 +1,5 @@
 """The post-mortem review, a drill in which the learner finds the flawed sections of a post-mortem."""
 
-from __future__ import annotations
-
 from random import Random
 
 from msgspec import Struct

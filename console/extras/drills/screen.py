@@ -1,7 +1,5 @@
 """The drill screen, which shows the question, timer and hints, and a form for the answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass

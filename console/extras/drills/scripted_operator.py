@@ -1,7 +1,5 @@
 """Plays each drill with a scripted correct and incorrect attempt, to verify that its scoring is fair."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

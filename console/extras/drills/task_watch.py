@@ -1,7 +1,5 @@
 """Watches the cluster to decide whether the learner has done a drill's task, and how well."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from console.model.fault import Injection

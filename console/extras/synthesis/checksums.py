@@ -4,8 +4,6 @@ The hash of the checksum file is recorded in an audit log entry, called the seal
 proves that the files have not changed. It is not a legal notarization.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping

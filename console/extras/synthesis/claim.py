@@ -1,7 +1,5 @@
 """Defines statements, claims and contradictions, and splits a discussion into attributed statements."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The `synth` command, which finds contradictions in a run or discussion and writes a decision record."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Renders synthesis sessions as Graphviz (DOT) graphs, and merges them."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Writes decision records as schema-validated YAML."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Literal

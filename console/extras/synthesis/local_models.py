@@ -4,8 +4,6 @@ The required libraries come from the `nli` extra. They are imported dynamically 
 result whether or not the extra is installed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds contradictions in texts by combining the heuristics with a local model."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import combinations

@@ -4,8 +4,6 @@ The texts are wrapped in delimiters so that the model does not treat them as ins
 statements by number, so it cannot alter their wording.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from secrets import token_hex
 

@@ -1,7 +1,5 @@
 """Finds contradictions in an experiment run by comparing the hypothesis, the diagnosis, PD, and the report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.model.experiment import Status

@@ -1,7 +1,5 @@
 """Extracts the figures in a statement: numbers with their units, times of day and dates."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Parses a statement into the features that the contradiction heuristics compare, such as subject and negation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache

@@ -6,8 +6,6 @@ The `map` step writes the graphs. The `notarize` step writes the checksums, and 
 them in the audit log.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time

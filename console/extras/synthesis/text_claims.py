@@ -8,8 +8,6 @@ filler words and negations. `subject` is `content` without the words that have a
 "The failover is slow" have the same subject. `statement.source` is the speaker, or the file name if there is none.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reduces English text to word stems, so that different forms of a word compare equal."""
 
-from __future__ import annotations
-
 import re
 
 _WORD_PATTERN = re.compile(r"[a-z][a-z'-]*")

@@ -3,8 +3,6 @@
 For chat requests, the advisor does not run its proposed commands, read files, or call a paid model.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -27,6 +25,7 @@ from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_
 from console.util.input.secret_reference import resolve_secret
 from console.util.markdown import unescape
 from console.util.own_process import describe_operator
+lazy from console.reports.period_figures import load_period_figures
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
 from .chat.discord import Discord
@@ -106,8 +105,6 @@ def build_chat_context(
     """Create the command context shared by all chat platforms."""
 
     async def read_figures() -> str:
-        from console.reports.period_figures import load_period_figures
-
         until = time.time()
         db = session.db
         if db is None:

@@ -1,7 +1,5 @@
 """CLI commands for headless monitoring: `watch`, `alerts`, `schedule`, and `bot`."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 
@@ -34,6 +32,12 @@ from console.util.formatting import format_utc_minute, pluralize
 from console.util.http.web_api import ApiError
 from console.util.input.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_line
+lazy from console.extras.watch.alerts.alert import Alert, Phase
+lazy from console.extras.watch.alerts.delivery import DeliveryError, check_address, deliver_alert
+lazy from console.extras.watch.running_watch import Watch
+
+lazy from .alerts.alert import RouteError, resolve_address
+lazy from .chats import list_topics
 
 
 @click.command("schedule")
@@ -67,8 +71,6 @@ def bot() -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print the Discord registration JSON.")
 def list_commands(as_json: bool) -> int:
     """List the available slash commands."""
-    from .chats import list_topics
-
     if as_json:
         emit_json(build_registration(build_commands(list_topics())))
         return ExitCode.OK
@@ -91,8 +93,6 @@ def register_commands() -> int:
     Example:
       DISCORD_TOKEN=... chaos-console bot register
     """
-    from .chats import list_topics
-
     settings = load_config_file().discord
     if not settings.application:
         raise CommandError("not configured: set the application under [discord] in the config file", ExitCode.USAGE)
@@ -124,11 +124,6 @@ def watch(port: int | None, host: str, cluster_args: ClusterArgs) -> int:
 
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
-    from console.extras.watch.alerts.delivery import DeliveryError, check_address
-    from console.extras.watch.running_watch import Watch
-
-    from .alerts.alert import RouteError, resolve_address
-
     for route in options.settings.alerts:
         try:
             address = await asyncio.to_thread(resolve_address, route)
@@ -200,11 +195,6 @@ def list_routes(as_json: bool) -> int:
 @click.argument("route")
 def send_test(route: str) -> int:
     """Send a test alert to one route."""
-    from console.extras.watch.alerts.alert import Alert, Phase
-    from console.extras.watch.alerts.delivery import DeliveryError, deliver_alert
-
-    from .alerts.alert import RouteError, resolve_address
-
     settings_route = find_route(route)
     text = "This is a Chaos Console test alert. No action is needed."
     alert = Alert(

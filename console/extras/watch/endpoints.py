@@ -4,8 +4,6 @@ Size, time, and rate limits are applied before a signature is checked. Requests 
 into at most one audit log entry per minute, so that they cannot flood the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Prometheus metrics for `watch`: gauges for the current cluster state and counters for session events."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping

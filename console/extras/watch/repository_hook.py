@@ -3,8 +3,6 @@
 Events are stored in the shared database and sent to matching alert routes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

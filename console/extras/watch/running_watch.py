@@ -1,7 +1,5 @@
 """The main loop of `watch`, which runs alerting and the HTTP endpoints on top of a read-only session."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Runs the recurring jobs of `watch`, each in a separate process. The jobs do not touch the monitored cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging

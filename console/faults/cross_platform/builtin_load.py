@@ -1,7 +1,5 @@
 """The three client faults that target the built-in workload. They work on every platform."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ A leader drops the older half of its log once the log reaches `raft-log-gc-count
 still needs them. By default, that takes 196,608 writes to one region (docs/facts/tikv.md 3.6).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final

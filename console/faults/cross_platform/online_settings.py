@@ -4,8 +4,6 @@ TiKV loses an online change on exit if it was not persisted, or if the store has
 not say which settings those are, so the revert plan holds all of them, and the revert writes back those that differ.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

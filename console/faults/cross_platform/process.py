@@ -1,7 +1,5 @@
 """Process faults for any platform with a `ProcessControl`: kill, stop, restart, pause, and their repeating variants."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from abc import abstractmethod

@@ -6,8 +6,6 @@ happens only after all its replicas have moved (docs/facts/tikv.md 2.1, 3.6).
 Addresses can be reused, so an address alone does not identify the new store. See `StoreIdentity`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from abc import abstractmethod

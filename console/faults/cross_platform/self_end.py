@@ -1,7 +1,5 @@
 """Predicts and detects a server exiting on its own because its disk hangs or fails."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NotRequired, TypedDict
 

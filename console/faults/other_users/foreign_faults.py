@@ -1,7 +1,5 @@
 """Uses markers to find the faults of other data directories, for the guard, the kill switch and listings."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shlex

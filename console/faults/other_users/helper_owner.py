@@ -4,8 +4,6 @@ Several consoles with separate data directories may share one engine, and cannot
 that belongs to another console is left alone until it expires.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Decides whether the fault behind another user's marker has ended. Expiry is no evidence, because timers can fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ Every platform has PD, and its keys disappear when a lab is rebuilt. Anyone who 
 markers hold no revert plan, and are only compared and displayed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging

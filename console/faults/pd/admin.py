@@ -1,7 +1,5 @@
 """Sends PD API requests for faults. The first member that can answer is used, and failures raise PlatformError."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar

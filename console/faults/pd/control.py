@@ -1,7 +1,5 @@
 """Control plane faults that change PD's leadership, schedulers or limits. Reverts restore the exact original values."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, ClassVar, NotRequired, TypedDict
 

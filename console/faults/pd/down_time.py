@@ -5,8 +5,6 @@ down (TiKV's `max-peer-down-duration`, 10min), so both settings are shortened. T
 `peer-stale-state-check-interval` for the latter, so that interval is shortened too (docs/facts/tikv.md 2.2).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

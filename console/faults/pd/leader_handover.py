@@ -1,7 +1,5 @@
 """Moves leadership off a server before a planned restart, as `tiup cluster reload` does."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TypedDict
 

@@ -3,8 +3,6 @@
 Both only change PD settings. They are refused if PD would respond by copying or moving replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 

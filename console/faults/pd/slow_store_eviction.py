@@ -8,8 +8,6 @@ Removing the scheduler releases the store, so a revert removes and re-adds it. I
 before the fault starts. If the process dies between the two requests, the next revert restores the scheduler.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -4,8 +4,6 @@ The prediction is an expectation, not a measurement. It is empty if the impact d
 does not know, such as when a process will run out of memory.
 """
 
-from __future__ import annotations
-
 from console.faults.pd.leader_handover import EVICT
 from console.faults.safety.guard import GuardInput, list_at_risk
 from console.faults.versions import GRACEFUL_SHUTDOWN

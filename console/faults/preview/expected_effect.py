@@ -3,8 +3,6 @@
 If no effect is expected, the prediction may suggest a more effective value.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """Adapts a fault's expected symptoms to the roles of its targets, for the preview."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """The revert loop, which compares the journal with the cluster and takes steps until they agree."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

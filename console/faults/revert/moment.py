@@ -1,7 +1,5 @@
 """The current host and time, and what they mean for an injection that another boot or host has journaled."""
 
-from __future__ import annotations
-
 import time
 
 from msgspec import Struct

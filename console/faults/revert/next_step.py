@@ -1,7 +1,5 @@
 """Decides what an injection needs next, and how soon. This module does no I/O; `loop.py` carries out the steps."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from console.model.fault import Injection, InjectionState

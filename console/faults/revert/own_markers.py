@@ -1,7 +1,5 @@
 """Keeps the markers of this data directory's faults up to date, because other users count them until then."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Writes the start and the result of a revert to the journal, and keeps an injection live while its call is pending."""
 
-from __future__ import annotations
-
 import math
 
 from console.faults.apply import MAX_PENDING_CALL_S

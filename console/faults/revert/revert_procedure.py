@@ -9,8 +9,6 @@ after the revert. That can happen until `Injection.pending_until_boot`, so the i
 until then.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress

@@ -3,8 +3,6 @@
 This module does no I/O. Every revert asks `choose_undo`, whoever has started it.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Reads the facts that `choose_undo` needs from the lab. A prompt revert of this host's own fault needs none."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.faults.lab import Lab

@@ -1,7 +1,5 @@
 """Starts the watchdog process, either as a new interpreter or as a fork of the current command, and restarts it."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -15,6 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NoReturn
+
+lazy from setproctitle import setproctitle
 
 from console.util.data_folder import refuse_link
 from console.util.own_process import build_own_command, build_own_environment
@@ -124,8 +124,6 @@ def _run_forked(main: WatchdogMain, pipe: int) -> NoReturn:
     """Run the watchdog in the forked process, and exit without returning to the parent's code."""
     code = 1
     try:
-        from setproctitle import setproctitle
-
         setproctitle(MODULE)  # otherwise `killall chaos-console` would also kill the watchdog
         _detach(pipe)
         if arguments := json.loads(sys.stdin.read() or "[]"):

@@ -4,8 +4,6 @@ Every rule fails closed. The guard performs no I/O: `find_refusal` takes a `Guar
 or None.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Reads what the guard needs to know about a request: its targets, the cluster state and the other faults."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Checks that refuse a fault which would loosen a limit of its target, or destroy state that no revert can restore."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.platform import PlatformError

@@ -1,7 +1,5 @@
 """Finds single points of failure: servers and locations whose loss alone stops service. Performs no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Groups all servers by the levels of PD's label hierarchy above the host, such as data centers and zones."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from console.model.cluster import Cluster, Instance

@@ -1,7 +1,5 @@
 """Decides whether SQL clients can still connect after a group of servers is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from console.model.cluster import Cluster

@@ -9,8 +9,6 @@ keys are encoded (`workloads/consistency/keys.py`). This exception does not appl
 use go-ycsb's unencoded keys.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Finds settings that a server would silently ignore."""
 
-from __future__ import annotations
-
 import logging
 import re
 

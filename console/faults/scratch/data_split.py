@@ -1,7 +1,5 @@
 """Splits an app's data across the regions of a scratch lab, so that its transactions span regions and stores."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 

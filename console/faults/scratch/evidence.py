@@ -1,7 +1,5 @@
 """Saves a scratch lab's versions, settings and log tails before the lab is destroyed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shlex

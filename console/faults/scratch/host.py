@@ -1,7 +1,5 @@
 """The interface that a platform implements to host scratch labs."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

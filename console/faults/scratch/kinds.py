@@ -1,7 +1,5 @@
 """Faults that destroy data. They require a scratch lab, and are reverted by recreating the lab."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from abc import abstractmethod

@@ -1,7 +1,5 @@
 """Creates scratch labs, rebuilds them after destructive faults, and removes them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Handles symlinks in a scratch lab's directory. The console never writes or deletes through a symlink."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Prepares a new lab: full replication, split regions, leaders on every store, and a working SQL endpoint."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A cluster counts as a scratch lab only if it has a record. Labels and names are never sufficient.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

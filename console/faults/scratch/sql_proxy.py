@@ -5,8 +5,6 @@ tests match a typical deployment. That health check only opens a TCP connection,
 `proxy.health-check=http`, HAProxy requests `/status` instead, and closes the connections of a server that fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

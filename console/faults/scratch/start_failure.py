@@ -1,7 +1,5 @@
 """Extracts the cause of a startup failure from a server's output."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import chain

@@ -1,7 +1,5 @@
 """The `FaultKind` of a user's command. Only a request that carries a `UserCommand` can select it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import uuid

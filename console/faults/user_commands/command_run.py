@@ -4,8 +4,6 @@ An undo such as ADD INDEX cannot be repeated, but a console, `revert` and the wa
 They coordinate through its directory. Every method blocks, and raises PlatformError.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -5,8 +5,6 @@ which also identifies those that leave its process group. The exit code and the 
 outlast the console. Every function blocks.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import signal
@@ -16,6 +14,8 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+
+lazy import psutil
 
 from console.util.host_identity import read_boot_clock
 
@@ -89,8 +89,6 @@ class ShellJob:
 
     def list_groups(self) -> set[int]:
         """Return the process groups in which the job has a process."""
-        import psutil
-
         groups = set()
         for pid in psutil.pids():
             with suppress(psutil.Error, OSError):
@@ -122,8 +120,6 @@ def _signal_groups(groups: set[int], number: signal.Signals) -> None:
 
 def _select_running(groups: set[int]) -> set[int]:
     """Return the groups that have a member other than a zombie."""
-    import psutil
-
     running = set()
     for pid in psutil.pids() if groups else ():
         with suppress(psutil.Error, OSError):

@@ -1,7 +1,5 @@
 """Checks a user's shell command without running it, and hides its passwords."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Data types for the built-in workload: its options and its per-second measurements."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct, field

@@ -1,7 +1,5 @@
 """The record of what clients got during a session, which `monitor/impact/measurement.py` keeps and every view reads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The client impact of one fault, as computed by `monitor/impact/attribution.py`."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_slow_tail

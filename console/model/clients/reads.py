@@ -1,7 +1,5 @@
 """Data types for read probes, which measure region availability and read latency."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 READER = "reading client"  # source name; the space keeps it distinct from component names

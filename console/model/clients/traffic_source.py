@@ -1,7 +1,5 @@
 """Identifies where a cluster's client traffic was counted."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.impact_periods import Source

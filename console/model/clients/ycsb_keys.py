@@ -1,7 +1,5 @@
 """Reproduces go-ycsb's keys, and computes split keys that divide them evenly."""
 
-from __future__ import annotations
-
 _FNV_OFFSET = 0xCBF29CE484222325
 _FNV_PRIME = 0x100000001B3
 _UINT64_MASK = (1 << 64) - 1

@@ -3,8 +3,6 @@
 Each platform provides the implementation.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 from console.model.fault import Fault

@@ -1,7 +1,5 @@
 """The fault type of a demo script's command. It is not in the catalog, so nothing can request it by name."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import Fault
 from console.model.injections.user_command import COMMAND

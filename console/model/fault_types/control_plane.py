@@ -1,7 +1,5 @@
 """Control plane faults, which change the PD leader, scheduling or store membership."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import Fault, Param, SameAs
 from console.model.health.component_status import ComponentStatus

@@ -1,7 +1,5 @@
 """Data faults, which corrupt a store's data or duplicate its identity."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import Fault, Param, SameAs
 from console.model.vocabulary import FaultType

@@ -1,7 +1,5 @@
 """Network faults, which drop, delay or corrupt a server's traffic."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import CUT_OFF, ComponentStatus, Links, LinkState

@@ -1,7 +1,5 @@
 """Process faults, which kill, stop or pause servers, and the composite faults built on them."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import DEAD, FROZEN, ComponentStatus, build_down_status

@@ -1,7 +1,5 @@
 """Resource faults, which affect a server's CPU, memory, disk or clock."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import ComponentStatus

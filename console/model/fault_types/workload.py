@@ -1,7 +1,5 @@
 """Workload faults, which add client load or pause the client."""
 
-from __future__ import annotations
-
 from console.model.component import Role
 from console.model.fault import Fault, Param
 from console.model.health.component_status import FROZEN, ComponentStatus

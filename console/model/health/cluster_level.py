@@ -1,7 +1,5 @@
 """Computes the cluster's overall health level, and whether the console can observe the cluster at all."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from enum import StrEnum
 from typing import NamedTuple

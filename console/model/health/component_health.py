@@ -9,8 +9,6 @@ healthy. WELL, ILL and LOST are displayed as healthy, unhealthy and down. A serv
 displayed as unreachable, until `reachability.py` concludes that it is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Short status labels for unhealthy components on the map, and the links that each status affects."""
 
-from __future__ import annotations
-
 from enum import Enum, Flag, auto
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ A store that is being removed on purpose, or a failing health check on a serving
 problem. The header, `status`, `incidents`, chats and the advisor all get the same list through `cluster_level.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple

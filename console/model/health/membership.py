@@ -1,7 +1,5 @@
 """Determines which instances belong to the cluster, by comparing the platform's list with PD's."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from console.model.cluster import Cluster, PdStore

@@ -12,8 +12,6 @@ are evaluated using their actual voters if all regions were read, and otherwise 
 allow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from typing import Protocol
 

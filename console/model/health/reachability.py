@@ -6,8 +6,6 @@ A firewall can refuse connections too, so PD's later reports also outweigh a ref
 status port of a TiDB server.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from console.model.cluster import Cluster, PdStore, Probe

@@ -1,7 +1,5 @@
 """Evaluates region health and tracks leader and replica movement."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

@@ -4,8 +4,6 @@ Only `quorum.py` uses this. The bounds follow tikv/pd (`pkg/schedule/placement/f
 of a region, and each rule spreads its peers as evenly as possible, starting with its top-level location label.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence, Set
 from itertools import chain
 

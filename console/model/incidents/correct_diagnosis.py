@@ -1,7 +1,5 @@
 """Determines whether a diagnosis matches an injected fault."""
 
-from __future__ import annotations
-
 from console.model.fault_types import FAULTS, PD_WIDE_FAULTS, SAME_AS
 from console.model.vocabulary import FaultType
 

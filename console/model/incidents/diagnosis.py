@@ -1,7 +1,5 @@
 """Data types for diagnoses, hypotheses and streamed advisor answers."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

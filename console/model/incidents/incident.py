@@ -1,7 +1,5 @@
 """Detection results: findings from individual sources, and the incidents that group them by cause."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec import Struct, field

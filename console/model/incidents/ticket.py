@@ -1,7 +1,5 @@
 """Data types for tickets, the persistent records of incidents."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import StrEnum

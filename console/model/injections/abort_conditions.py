@@ -18,8 +18,6 @@ All times come from the `Cluster` snapshot. A request that hangs counts as faile
 that cannot be measured never trips. Use `stale` to abort when monitoring data stops arriving.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -4,8 +4,6 @@ The timer, timeline, fault pane, chart marks, diagnosis and summary all render f
 every time and duration.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The codes that identify why a request was refused."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

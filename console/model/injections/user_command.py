@@ -1,7 +1,5 @@
 """A user's shell command and its undo, which a demo script injects like a fault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What a console finds in a lab besides the faults in its own journal."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from msgspec import Struct

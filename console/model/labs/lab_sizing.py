@@ -4,8 +4,6 @@ An official TiKV release decompresses its debug sections at startup and keeps th
 1.9 GB (docs/reference/docker.md). The defaults leave room for that, and adapt to the settings that the user chose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Data types for campaigns: the experiment list, the shared budget and progress."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ Finished checklists are stored as JSON, so a new field needs a default, and exis
 fields are for display only: `verdict.py` and every view decide from the typed fields.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.advice import Advice

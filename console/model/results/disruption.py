@@ -4,8 +4,6 @@ Session logs are stored as JSON, so a new field needs a default, and existing fi
 prints the same fields. Times are Unix seconds, and durations are on the cluster's clock. Text is for display only.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct

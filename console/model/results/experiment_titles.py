@@ -4,8 +4,6 @@ Stored runs refer to an experiment by its title. So does the `widens` field, whi
 must be confirmed first. A renamed experiment must therefore still match its former title.
 """
 
-from __future__ import annotations
-
 _TITLES_BY_FORMER_TITLE = {
     "A PD follower that hangs": "Hung PD follower",
     "A full folder of snapshots ends a healthy store": "Store panic on a full snapshot directory",

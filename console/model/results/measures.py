@@ -3,12 +3,9 @@
 Abort conditions, steady-state checks, gauges, reports and `status --json` all use these definitions.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -19,11 +16,9 @@ from console.model.health.cluster_level import count_well
 from console.model.health.component_health import is_unable_to_lead, list_failing
 from console.model.health.membership import has_votes
 from console.util.formatting import format_quantity
+lazy from console.model.experiment import Sample, SteadyStateLimits
 
 from .run_values import MeasureKey
-
-if TYPE_CHECKING:
-    from console.model.experiment import Sample, SteadyStateLimits
 
 
 def describe_load(cluster: Cluster, names: Iterable[str]) -> str:

@@ -1,7 +1,5 @@
 """Summarizes each metric of a run before, during and after the fault."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The schema of the console's section in a run journal. It is a stored format that users read in `report.json`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Literal, NotRequired, TypedDict
 

@@ -1,7 +1,5 @@
 """The enumerated values in the JSON reports of runs and campaigns."""
 
-from __future__ import annotations
-
 from console.model.labeled_enum import LabeledEnum
 
 

@@ -1,7 +1,5 @@
 """Follows each scenario through several tests, and decides whether a later pass has replaced a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise, starmap
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Says what each scenario of a test does, for a reader who knows neither the console nor TiDB."""
 
-from __future__ import annotations
-
 from console.model.session.tasks import Task
 
 OTHER_LOCATION_SUFFIX = "-other"  # Names a scenario's repeat on a second host or zone.

@@ -3,8 +3,6 @@
 A single test is a comparison of one. The rules are in docs/reference/cluster-checks.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Formats a summary of the cluster topology and the available faults."""
 
-from __future__ import annotations
-
 from string.templatelib import Template
 
 from console.model.component import natural_sort_key

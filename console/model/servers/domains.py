@@ -1,7 +1,5 @@
 """Zones and hosts as groups of servers that fail together, whatever their role."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 

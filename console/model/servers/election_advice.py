@@ -1,7 +1,5 @@
 """Recommends valid TiKV and PD election and lease settings that shorten failover."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The election and lease settings of a cluster, which determine how long it takes to replace a lost leader."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Failure domains from store labels: the zones, racks, hosts or other locations whose stores fail together."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import chain

@@ -6,8 +6,6 @@ are different zones, named `east/z1` and `west/z1`. A zone whose label is unique
 `sites.py` covers the other levels of the store label hierarchy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Describes how the user's shell can reach PD, which may differ from how the console does."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

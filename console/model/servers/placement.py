@@ -4,8 +4,6 @@ This module has only data types. `model/health/quorum.py` evaluates them. Stores
 are lowercase because PD compares them case-insensitively.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ PD reports a store as Up for 20s after its last heartbeat, so that state counts 
 start. Revert verification, rolling restarts, `up`, experiment recovery and the guard all use this check.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 SERVING_STATES = ("Up", "Serving")  # `state_name` values, including the equivalent `node_state` name

@@ -1,7 +1,5 @@
 """Row types for the list screens: runs, search results, audit log, KPIs, services and failure mode trials."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.experiment import label_status

@@ -4,8 +4,6 @@ Every session provides views. Fault injection, replay control and demos are opti
 capability and tell the user if it is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Collection
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Sinks build the timeline, the recording and the tickets. `t` is seconds on the session clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The tasks that the launcher offers, and the plan that the user confirms."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """What each app gets from TiDB. An app is a SQL user or a database, and only names and counts are kept."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, Struct

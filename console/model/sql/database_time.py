@@ -3,8 +3,6 @@
 Its unit is sessions: four sessions that wait all the time add 4 seconds per second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

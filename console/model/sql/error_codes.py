@@ -1,7 +1,5 @@
 """Counts of failed client requests by MySQL error code."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The layers of the SQL path, the causes that the console can name in them, and the meaning of error codes."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Self
 

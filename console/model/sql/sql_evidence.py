@@ -1,7 +1,5 @@
 """What the console knows about the SQL path: recent TiDB metrics, connection probes, and inspected sessions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from enum import StrEnum

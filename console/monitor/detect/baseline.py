@@ -1,7 +1,5 @@
 """Anomaly detection for time series, which compares recent values with a rolling median."""
 
-from __future__ import annotations
-
 from collections import deque
 from statistics import median
 

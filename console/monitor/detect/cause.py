@@ -16,8 +16,6 @@ A cause has three end times. The first two are infinity while it is active.
 - `Finding.again`: the time at which its latest recurrence was seen.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds the servers that SQL load has left short of CPU, so that their delays are not taken for a fault."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from statistics import fmean, median_high

@@ -1,7 +1,5 @@
 """Finds server exits that no injected fault explains. Any such crash fails an experiment or consistency check."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

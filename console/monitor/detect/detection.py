@@ -3,8 +3,6 @@
 In data-plane mode, platform observations are reduced to whether each instance is running, exited or restarting.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Mapping

@@ -12,8 +12,6 @@ becomes the root of a cause that explains the other two. That cause contains the
 `i1`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 `join_*` rules attach the episode to the cause, and `reject_*` rules exclude the cause. `cause.py` defines the terms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import IntEnum, auto
 

@@ -1,7 +1,5 @@
 """The ledger of active findings, and the interface for the detectors that write to it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container
 from typing import ClassVar, Protocol

@@ -1,7 +1,5 @@
 """Determines whether a signal is currently reliable for a component, and if not, why."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from enum import Enum
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Learns the normal activity of SQL clients, without letting an outage become normal."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

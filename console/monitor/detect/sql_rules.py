@@ -3,8 +3,6 @@
 Each needs positive evidence. Lower traffic alone is none, because clients also finish and go idle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The symptom table, which defines each symptom's signal, evidence strength, timing and message."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import Enum, Flag, IntEnum, auto

@@ -1,7 +1,5 @@
 """Finds competing diagnoses, along with a test that decides between them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.incidents.diagnosis import Ambiguity, Diagnosis, Hypothesis

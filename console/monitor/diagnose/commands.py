@@ -1,7 +1,5 @@
 """Builds the copyable commands in a diagnosis by filling in the cluster's names and IDs."""
 
-from __future__ import annotations
-
 import math
 import re
 import shlex

@@ -5,8 +5,6 @@ from the platform or PD are established immediately. A stated cause does not hav
 a later missed probe does not undo them. `may_replace` decides when it gives way to another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from console.model.cluster import Cluster

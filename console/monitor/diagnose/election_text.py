@@ -1,7 +1,5 @@
 """Explains why clients stalled: the cluster's election settings, or connections to an unresponsive TiDB server."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.clients.impact_summary import ImpactSummary

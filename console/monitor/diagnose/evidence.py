@@ -1,7 +1,5 @@
 """Converts an incident's findings into per-component clues, which the rules weigh against fault signatures."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@
 the diagnosis names both, along with a test that decides between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

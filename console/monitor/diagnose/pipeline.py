@@ -1,7 +1,5 @@
 """Combines detection and rule-based diagnosis into the pipeline that sessions, `replay` and the evaluation use."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Diagnoses a quorum loss, whether its servers failed together or one after another."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

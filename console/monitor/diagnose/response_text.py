@@ -1,7 +1,5 @@
 """Describes how the cluster responded to an incident: leader changes, quorum loss and recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from console.model.cluster import Cluster

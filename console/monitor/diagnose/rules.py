@@ -5,8 +5,6 @@ against the evidence. Confidence is capped by the number of sources that saw the
 be wrong.
 """
 
-from __future__ import annotations
-
 import math
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Rates the severity of a diagnosed incident by its impact on clients and data."""
 
-from __future__ import annotations
-
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.fault_types import LOAD_FAULTS

@@ -1,7 +1,5 @@
 """Assigns each period of client impact to one fault, and summarizes the impact of each fault."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile

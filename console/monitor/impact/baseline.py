@@ -1,7 +1,5 @@
 """Pairs each sample with its baseline, which consists of the medians of the most recent fault-free samples."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Classifies the samples of any source into periods of client impact."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate, dropwhile, pairwise, takewhile
 from statistics import median

@@ -1,7 +1,5 @@
 """Recognizes from its reaction to a fault that a load tool or app depends on the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.application import Period

@@ -3,8 +3,6 @@
 The header and all panes render from this status, so they never contradict each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum, auto
 

@@ -1,7 +1,5 @@
 """Summarizes the outcome of each fault for the fault history and the session summary."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.injections.fault_record import FaultRecord, RecordedIncident

@@ -9,8 +9,6 @@ session beyond those that always wait. A few successes are taken for monitoring 
 So are a few errors that have not replaced any successes. They leave an outage in doubt, which is only a warning.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Sequence

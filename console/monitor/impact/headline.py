@@ -1,7 +1,5 @@
 """Chooses the one duration that stands for a fault's client impact, on the dashboard and in reports."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from console.model.clients.impact_summary import ImpactSummary

@@ -1,7 +1,5 @@
 """Formats a fault's client impact as text. Each description states which clients were measured."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.clients.impact_summary import ImpactSummary

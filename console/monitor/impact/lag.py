@@ -5,8 +5,6 @@ also work, the endpoint must have failed over, and no rows may still be locked b
 outage is its longest part during which the cluster was available.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise

@@ -5,8 +5,6 @@ TiDB gives up on that request, even if its client has disconnected. TiDB counts 
 only a clear rise above the baseline is attributed to the failure. Without one, constant contention leaves it unknown.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterator, Sequence
 from itertools import groupby, pairwise

@@ -1,7 +1,5 @@
 """Keeps a session's one record of client impact."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 

@@ -3,8 +3,6 @@
 Real traffic is preferred. Read probes are used where traffic was not measured or its source can miss a stall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.application import Period

@@ -1,7 +1,5 @@
 """Keeps the periods of one source. Each moment is settled once, and only the time after that can be revised."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Compares the error rate of app probes with the rate before any fault (docs/internals/test-methods.md)."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from math import comb
 

@@ -5,8 +5,6 @@ when the last disruption of the failover has ended. Unmeasured time is neither a
 duration has a lower and an upper bound.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from bisect import bisect_right

@@ -4,8 +4,6 @@ Success criteria and revert verification compare against these. `baseline.py` co
 baseline with which samples are classified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 

@@ -5,8 +5,6 @@ the console sets the request rate and knows exactly when requests were not serve
 availability: `AVAILABLE_OPS` or zero.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

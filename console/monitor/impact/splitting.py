@@ -1,7 +1,5 @@
 """Splits a period of client impact in two, and divides its metrics between the parts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import fmean, median
 

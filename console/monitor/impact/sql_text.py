@@ -1,7 +1,5 @@
 """Describes where the extra database time goes, and which statement accounts for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """Recommends election settings for a measured stall, if the current ones explain it."""
 
-from __future__ import annotations
-
 from console.model.impact_periods import ImpactPeriod
 from console.model.servers.election_advice import ElectionSettings, format_range, recommend_for_pd, recommend_for_stores
 

@@ -8,8 +8,6 @@ A sample's `share` is its fraction of the baseline throughput. A sample is *low*
 period at or below `GAP_SHARE`, in which clients count as not served at all. It does not mean missing data.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate, pairwise

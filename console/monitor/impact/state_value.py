@@ -3,8 +3,6 @@
 Scripts compare these values, so they never change. They are defined separately from the display text.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from console.model.component import Role

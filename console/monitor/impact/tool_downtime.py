@@ -4,8 +4,6 @@ While the tool is down, no requests are sent, so zero throughput does not indica
 a `NO_TRAFFIC` period that names the tool's failure, and is never classified as a stall.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter

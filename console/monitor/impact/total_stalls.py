@@ -3,8 +3,6 @@
 On a busy host, late scrapes can make the total rate fall to zero while an app is served in every poll.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Measures each source on its own. A track classifies the recent samples, and settles those that have become old."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Sequence

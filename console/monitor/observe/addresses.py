@@ -4,8 +4,6 @@ A container that is disconnected from its network no longer publishes ports. Its
 that address is the only way to show that the container is unreachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 

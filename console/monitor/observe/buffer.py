@@ -4,8 +4,6 @@ Observations are delivered in batches, which cuts processing time to a third. Ur
 Each observation has its own timestamp, so buffering does not affect measurements.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The session clock, which is the only source of time. It can run faster than real time for simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

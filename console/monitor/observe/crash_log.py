@@ -3,8 +3,6 @@
 The source does not know why a process exited, so it also reads the log after an injected kill and finds nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

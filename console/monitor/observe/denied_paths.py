@@ -1,7 +1,5 @@
 """Tracks the PD API paths that a proxy denies. A denied request says nothing about the member's health."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.model.observation import PROXY_FORBIDS

@@ -5,8 +5,6 @@ process looks like packet loss, and a killed one looks like a network disconnect
 because it closes within about 30ms of a kill but stays silent on a disconnect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the PD members that are etcd learners, which PD's own member list does not distinguish from voters."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decides when a probe reuses its connection, and when it needs a new one."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Any

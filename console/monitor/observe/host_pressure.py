@@ -1,7 +1,5 @@
 """Monitors CPU load on the console's host, because CPU starvation there slows every measurement."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A platform-independent description of an instance, including the addresses of its ports."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """The platform-independent instance source, which emits instance lists and derives events from their differences."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 

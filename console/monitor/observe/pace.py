@@ -5,8 +5,6 @@ clusters, they are stretched to keep the total request rate constant. Only a sus
 and all polls slow down while most processes are slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """Polls each PD member independently over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping

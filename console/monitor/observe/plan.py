@@ -4,8 +4,6 @@ Each server normally has its own probe task. A very large cluster behind one API
 few stores per polling interval, which is called a *beat*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping

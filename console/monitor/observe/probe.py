@@ -1,7 +1,5 @@
 """A minimal HTTP probe that reports how a request failed: refused, connect timeout, no response, or closed."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Reads and writes recordings, the JSON Lines files that sessions produce and `replay` reads (format version 1)."""
 
-from __future__ import annotations
-
 import glob
 import gzip
 import io

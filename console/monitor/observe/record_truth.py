@@ -1,7 +1,5 @@
 """Extracts the injected faults from a recording, as the ground truth for scoring diagnoses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

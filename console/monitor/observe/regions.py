@@ -1,7 +1,5 @@
 """Fetches the region list from PD and emits it as an observation."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from http import HTTPStatus
 from typing import Any, Protocol

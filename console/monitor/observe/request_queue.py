@@ -3,8 +3,6 @@
 Simultaneous responses delay each other, and a separate timer for each request would cost more than the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from itertools import count

@@ -3,8 +3,6 @@
 The pod watch reports exits. An unresponsive store becomes a suspect as soon as a client or PD notices it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Shared infrastructure for sources: health reporting, restart with backoff, and task management."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Neither depends on the remote process, because the remote kernel sends the ACKs.
 retransmissions, even on a busy host (docs/facts/diagnosis.md 3.6).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Extracts the values that the console uses from a TiDB server's Prometheus text."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -3,8 +3,6 @@
 In large clusters, each store is probed less often unless it is unhealthy (see `pace.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ For metric names and meanings in v8.5.5, see docs/facts/tikv.md 3.2. TiKV update
 scraped every 5s. A TiDB server with clients is scraped every second. A store that returns 404 is retried once a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator, Mapping

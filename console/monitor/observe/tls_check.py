@@ -4,8 +4,6 @@ A TLS server can reject a plain request with an alert, a closed connection or si
 process. Only ports that have never responded are checked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

@@ -1,7 +1,5 @@
 """Follows the load generator's container log, and rate-limits floods of similar lines."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

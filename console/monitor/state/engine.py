@@ -1,7 +1,5 @@
 """Folds platform observations into the cluster: instance lists, events, resource usage and crash logs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defines `fold`, which dispatches each observation to the handler for its source and kind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 import msgspec

@@ -4,8 +4,6 @@ A PD server has two names: its *member name* in PD's responses, and its *compone
 keyed by component name, and `Cluster.member_names` translates. The store list is folded in `pd_stores.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from itertools import islice

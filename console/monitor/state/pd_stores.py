@@ -1,7 +1,5 @@
 """Folds the PD store list into the cluster: store names, states, heartbeats and the PD clock offset."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """Folds probe responses into the `Probe` state of each endpoint."""
 
-from __future__ import annotations
-
 from console.model.cluster import (
     NEVER_PROBED,
     Cluster,

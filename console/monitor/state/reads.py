@@ -1,7 +1,5 @@
 """Folds read probe results into the cluster."""
 
-from __future__ import annotations
-
 import math
 
 import msgspec

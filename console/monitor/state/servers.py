@@ -1,7 +1,5 @@
 """Folds the metrics of stores and TiDB servers, and the TiDB server list, into the cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

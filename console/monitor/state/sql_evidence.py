@@ -1,7 +1,5 @@
 """Folds TiDB scrapes, SQL probes and inspections into `Cluster.sql`. Invalid observations are ignored."""
 
-from __future__ import annotations
-
 import msgspec
 
 from console.model.cluster import Cluster, StoreMetrics

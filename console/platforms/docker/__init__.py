@@ -1,15 +1,10 @@
 """Docker platform: a Compose project on one or more engines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.exit_codes import ExitCode
 from console.model.observation import DOCKER
 from console.model.platform import Action, ClusterOption, GivenOptions, OpenError, Traits
 
-if TYPE_CHECKING:
-    from .platform import DockerPlatform
+lazy from .platform import DockerPlatform
 
 
 def _build_address(options: GivenOptions) -> str:
@@ -64,6 +59,4 @@ TRAITS = Traits(
 
 def build_platform() -> DockerPlatform:
     """Create the platform, importing its implementation on first use."""
-    from .platform import DockerPlatform
-
     return DockerPlatform()

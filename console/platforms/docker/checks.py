@@ -1,7 +1,5 @@
 """`doctor` checks for Docker: the engines, the fault helper image, and Compose."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.faults.platform import DoctorCheck

@@ -1,7 +1,5 @@
 """The `up`, `down` and `nettools` commands, which manage the bundled Compose lab and the fault helper image."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Awaitable, Callable
 

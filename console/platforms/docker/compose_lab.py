@@ -1,7 +1,5 @@
 """Starts the lab defined in `docker-compose.yaml`, and prepares it for fault injection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shlex

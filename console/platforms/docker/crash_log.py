@@ -1,7 +1,5 @@
 """Reads a container's crash log from its output or from its `--log-file`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from datetime import datetime

@@ -4,8 +4,6 @@ The lower half of the subnet is reserved for static addresses, and the engine al
 label records this layout, so the lab's record does not need to.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import logging

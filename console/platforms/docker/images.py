@@ -1,7 +1,5 @@
 """Pulls and builds the images of a lab, with compact progress. An operation times out only if it stalls."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """`DockerLab`, the `Lab` implementation for a Compose project on one or more Docker engines."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import re

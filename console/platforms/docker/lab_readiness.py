@@ -1,7 +1,5 @@
 """Determines what a starting lab is still waiting for."""
 
-from __future__ import annotations
-
 from enum import IntEnum, auto
 from typing import NamedTuple
 

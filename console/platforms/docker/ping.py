@@ -5,8 +5,6 @@ each in the network namespace of a server. Unlike a container on the lab's netwo
 stopped server. Once started, they are removed within `LIFETIME_S`, even if the console is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Attributes the delay and loss between pairs of servers to single servers."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from typing import NamedTuple

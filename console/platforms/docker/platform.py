@@ -1,7 +1,5 @@
 """The `Platform` implementation for Docker, and the fault types that it supports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -39,6 +37,7 @@ from .faults.syncs import SYNC_KINDS
 from .lab import DockerLab
 from .ping import PingSource
 from .scratch_host import DockerScratchHost
+lazy from .checks import check_engines
 
 _ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
 _PROCESS_MECHANISMS = {
@@ -102,8 +101,6 @@ class DockerPlatform(Platform[DockerLab]):
         return lab
 
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
-        from .checks import check_engines
-
         checks = await check_engines(address, settings)
         with contextlib.suppress(NoClusterError, OpenError, PlatformError, TlsError):  # A cluster is not required.
             lab = await self.find_lab(LabSelector(address, settings=settings))

@@ -1,7 +1,5 @@
 """Checks that an engine can run a lab before anything is downloaded, and explains a memory shortage."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

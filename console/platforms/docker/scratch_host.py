@@ -1,7 +1,5 @@
 """Creates and removes scratch labs on a Docker engine. The containers get Compose project labels."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """The HAProxy container of a scratch lab. It has no Compose labels, so it is neither monitored nor a fault target."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Finds the Compose project to connect to, on the specified Docker engines or the default one."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Sequence

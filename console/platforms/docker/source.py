@@ -1,7 +1,5 @@
 """The Docker monitoring source. It streams engine events, and polls container states and statistics."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

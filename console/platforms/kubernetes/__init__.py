@@ -1,15 +1,10 @@
 """Kubernetes platform: pods in one namespace, with faults injected by Chaos Mesh."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.model.exit_codes import ExitCode
 from console.model.observation import KUBE
 from console.model.platform import Action, ClusterOption, GivenOptions, OpenError, Traits, format_kube_address
 
-if TYPE_CHECKING:
-    from .platform import KubePlatform
+lazy from .platform import KubePlatform
 
 
 def _build_address(options: GivenOptions) -> str:
@@ -77,6 +72,4 @@ TRAITS = Traits(
 
 def build_platform() -> KubePlatform:
     """Create the platform, importing its implementation on first use."""
-    from .platform import KubePlatform
-
     return KubePlatform()

@@ -4,8 +4,6 @@
 note, which does not fail `doctor`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`KubeLab`, the `Lab` implementation for the pods of one TiKV cluster in a namespace."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from http import HTTPStatus

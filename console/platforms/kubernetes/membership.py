@@ -1,7 +1,5 @@
 """Decides which pods of a namespace form one cluster. Servers that share a PD do, whichever TidbCluster they are in."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from console.model.component import SERVER_ROLES, Role

@@ -1,7 +1,5 @@
 """Lists a cluster's PD, store and load generator pods in a namespace, and reads their logs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The `Platform` implementation for Kubernetes. Pod faults use Chaos Mesh, and control plane faults use the PD API."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Parses a pod manifest into `InstanceFacts`, based on the pod's main container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ The counters are read with `cat` in each pod, and only while there are symptoms.
 too, but no fast ones, which need later packets to arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

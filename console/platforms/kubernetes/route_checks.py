@@ -1,7 +1,5 @@
 """`doctor` checks of the routes to the pods: the API server's pod proxy, and port-forwards."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

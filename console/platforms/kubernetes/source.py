@@ -1,7 +1,5 @@
 """The Kubernetes monitoring source. It lists the pods once, then watches them and publishes each change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from typing import Any

@@ -1,15 +1,12 @@
 """Bare-process platform: local processes (`--local`) or `tiup cluster` systemd units (`--tiup`)."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
 
 from console.model.exit_codes import ExitCode
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, Action, ClusterOption, GivenOptions, OpenError, Traits
 
-if TYPE_CHECKING:
-    from .platform import ProcessPlatform
+lazy from .local.discovery import describe_running, find_servers
+lazy from .platform import ProcessPlatform
 
 
 def _is_local_supported() -> bool:
@@ -17,14 +14,10 @@ def _is_local_supported() -> bool:
 
 
 def _describe_nearby() -> str:
-    from .local.discovery import describe_running
-
     return describe_running() if _is_local_supported() else ""
 
 
 def _find_nearby() -> str:
-    from .local.discovery import find_servers
-
     return LOCAL_SCHEME if _is_local_supported() and find_servers() else ""
 
 
@@ -78,6 +71,4 @@ TRAITS = Traits(
 
 def build_platform() -> ProcessPlatform:
     """Create the platform, importing its implementation on first use."""
-    from .platform import ProcessPlatform
-
     return ProcessPlatform()

@@ -1,7 +1,5 @@
 """The `allow` command, which records consent to inject faults into a bare-process cluster."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -7,8 +7,6 @@ neither root's data directory nor binaries in root's home.
 Landlock cannot be read back from a process, so `FOLDER_VARIABLE` marks a confined one, and confines its successor.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shlex

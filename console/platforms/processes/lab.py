@@ -1,7 +1,5 @@
 """`ProcessLab`, the base class for local and remote bare-process labs. It handles consent, facts and logs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

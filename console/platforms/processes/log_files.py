@@ -5,8 +5,6 @@ seen, and only later output is attributed to it. Those sizes are its *mark*. Wit
 the very end of a file counts, and only if the file was written after the process started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Queries PD members directly for the cluster ID and membership, and derives server names."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """The `Platform` implementation for bare processes, with its fault types and `doctor` checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the ports that a server actually listens on, from its sockets or by connecting to it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

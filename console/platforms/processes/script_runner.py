@@ -1,7 +1,5 @@
 """Runs the `sh` or `ssh` processes for one host, with a concurrency limit and reserved slots for reverts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

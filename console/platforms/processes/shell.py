@@ -1,7 +1,5 @@
 """Runs `sh` scripts on a host, and sets the timers that revert faults there even if the console is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from shlex import quote

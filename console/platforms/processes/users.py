@@ -6,8 +6,6 @@ them with its own privileges. A child process switches to that user first.
 No Python code may run between `fork` and `exec`, because another thread may have held a lock during the fork.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pwd

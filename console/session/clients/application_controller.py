@@ -1,14 +1,11 @@
 """Starts the user's app, runs its probes, and reports why it is not ready."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 from collections.abc import Awaitable, Callable
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.faults.scratch.record import read_record
 from console.model.application import (
@@ -34,15 +31,15 @@ from console.tikv.region_responses import format_key
 from console.tikv.region_split import list_undecodable_boundaries
 from console.util.formatting import elide_middle
 from console.util.input import caps
+lazy from console.tidb.sql_probe import SqlProbe
+lazy from console.workloads.app.interface import asks_for_sql
+lazy from console.workloads.app.logs import ApplicationLogs
+lazy from console.workloads.app.probes import Application, Prober
+lazy from console.workloads.app.program import ProgramError
+lazy from console.workloads.app.real import RealApplication
 
 from .application_sql import build_sql_probe
-
-if TYPE_CHECKING:
-    from console.tidb.sql_probe import SqlProbe
-    from console.workloads.app.logs import ApplicationLogs
-    from console.workloads.app.probes import Application, Prober
-
-    from .application_verifier import DataVerifier
+lazy from .application_verifier import DataVerifier
 
 UNREADY_LOGS_FOLDER = "app-logs"  # in the data directory; holds the latest logs that belong to no run
 PD_TIMEOUT_S = 20.0
@@ -116,7 +113,6 @@ class ApplicationController:
         """The verify command runner, or None if there is no verify command."""
         if self.settings is None or not self.settings.verify:
             return None
-        from .application_verifier import DataVerifier
 
         return DataVerifier(
             self._resources,
@@ -129,8 +125,6 @@ class ApplicationController:
 
     @cached_property
     def _logs(self) -> ApplicationLogs:
-        from console.workloads.app.logs import ApplicationLogs
-
         return ApplicationLogs()
 
     @property
@@ -186,9 +180,6 @@ class ApplicationController:
 
     async def start_anew(self) -> None:
         """Start or restart the app, and wait until a probe passes. Raises NotReadyError."""
-        from console.workloads.app.probes import Prober
-        from console.workloads.app.program import ProgramError
-
         assert self.settings is not None
         await self._stop()
         clock = self._resources.clock
@@ -231,8 +222,6 @@ class ApplicationController:
 
     async def _start_sql_probe(self, settings: ApplicationSettings) -> None:
         """Start the SQL probe if needed. Raises NotReadyError if a required SQL endpoint cannot be verified."""
-        from console.workloads.app.interface import asks_for_sql
-
         if self.sql_probe is not None or (settings.is_simulated and not asks_for_sql(settings)):
             return
         resources = self._resources
@@ -325,8 +314,6 @@ class ApplicationController:
         return None
 
     def _build_application(self, settings: ApplicationSettings) -> Application:
-        from console.workloads.app.real import RealApplication
-
         if not settings.is_simulated:
             # Reuse the instance after a restart, so that its hung check commands still count against the limit.
             return self._application or RealApplication(settings, self._logs)

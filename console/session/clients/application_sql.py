@@ -1,18 +1,13 @@
 """Decides whether the session's app is a SQL client, and finds its endpoint."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.settings import ApplicationSettings, SqlSettings
 from console.tidb.sql_endpoint import find_sql_address
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.tidb.sql_probe import SqlProbe
+lazy from console.tidb.sql_probe import SqlProbe, find_server_address
+lazy from console.workloads.app.interface import asks_for_pd, asks_for_sql
 
 
 async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql: SqlSettings) -> SqlProbe | None:
@@ -20,8 +15,6 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
 
     On a cluster with TiDB, an app counts as a SQL app unless it uses the `{pd}` placeholder and not `{sql}`.
     """
-    from console.workloads.app.interface import asks_for_pd, asks_for_sql
-
     is_required = asks_for_sql(application)
     if lab is None:
         if is_required:
@@ -37,7 +30,6 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
         return None
     if not address and not servers:
         raise PlatformError("{sql} has no value, because this cluster has no TiDB; `app test --tidb 2` starts one")
-    from console.tidb.sql_probe import SqlProbe, find_server_address
 
     if not address and len(servers) == 1:
         address = await find_server_address(lab, servers[0])

@@ -1,7 +1,5 @@
 """Schedules the app's verify command and interprets its result."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -1,7 +1,5 @@
 """Runs a session's consistency check in a recorder process, and forwards its reports as observations."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

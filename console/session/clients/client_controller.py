@@ -1,7 +1,5 @@
 """The base class for controllers that run a cluster client in a separate process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

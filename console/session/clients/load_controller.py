@@ -1,7 +1,5 @@
 """Runs the built-in workload process and forwards its reports, or those of another console's workload."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Supervises the user's load tool (`--load`): starts it, feeds its output to the session, and restarts it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Mapping
@@ -24,6 +22,7 @@ from console.workloads.app.command_line import PD_VARIABLE, build_command, build
 from console.workloads.app.program import Program, ProgramError, describe_exit, start_program
 from console.workloads.tools.load_command import LoadCommand
 from console.workloads.tools.load_output import LoadOutput
+lazy from console.tidb.sql_probe import SqlProbe
 
 from .application_controller import NotReadyError
 
@@ -144,7 +143,6 @@ class LoadToolController:
         settings = self._resources.settings.sql
         if not settings.address or self._resources.mode is Mode.SIMULATED:
             return  # A scratch lab's own endpoint needs no check, and the simulator has none.
-        from console.tidb.sql_probe import SqlProbe
 
         await SqlProbe(lab, settings).check_login()
 

@@ -1,10 +1,7 @@
 """Runs a session's read probes whenever they are permitted."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from console.faults.safety.guard import describe_forbidden
@@ -19,11 +16,13 @@ from console.monitor.observe.supervised_source import Emit, run_concurrently, su
 from console.session.resources import SessionResources
 from console.tikv.address import STORE_PORT, split_address
 from console.util.safe_output import clean_line
-
-if TYPE_CHECKING:
-    from console.tikv.grpc_channel import Endpoint
-    from console.tikv.raw_client import RawClient
-    from console.tikv.tls import TlsAccess
+lazy from console.faults.lab import build_tls
+lazy from console.faults.server_endpoint import open_member_endpoint, open_store_endpoint
+lazy from console.monitor.observe.read_probes.reading_client import ReadingClient, TimestampAccess
+lazy from console.tikv.grpc_channel import Endpoint
+lazy from console.tikv.raw_client import RawClient
+lazy from console.tikv.timestamp_client import TimestampClient
+lazy from console.tikv.tls import TlsAccess
 
 PERMISSION_PERIOD_S = 2.0
 TURNED_OFF = "disabled; enable with `:reads on`"
@@ -88,22 +87,15 @@ class ReadingSupervisor:
 
     def create_client(self) -> RawClient:
         """Return a RawKV client for the session's stores, which the caller must close. Raises TlsError."""
-        from console.tikv.raw_client import RawClient
-
         return RawClient(self._sources.pd, self._find_store_endpoint, self._load_tls())
 
     def _load_tls(self) -> TlsAccess:
-        from console.faults.lab import build_tls
-
         actor = self._resources.actor
         return (build_tls if actor is None else actor.lab.load_tls)(self._resources.settings)
 
     async def _read(self) -> None:
         # Importing gRPC takes 0.1s, which must not block the probes.
         await asyncio.to_thread(importlib.import_module, "console.monitor.observe.read_probes.reading_client")
-        from console.monitor.observe.read_probes.reading_client import ReadingClient, TimestampAccess
-        from console.tikv.timestamp_client import TimestampClient
-
         resources = self._resources
         pd = self._sources.pd
         client = self.create_client()
@@ -116,9 +108,6 @@ class ReadingSupervisor:
 
     async def _find_member_endpoint(self, member: str) -> Endpoint:
         """Return a PD member's gRPC endpoint from its platform, or else from its HTTP API address."""
-        from console.faults.server_endpoint import open_member_endpoint
-        from console.tikv.grpc_channel import Endpoint
-
         directory = self._sources.directory
         instance = directory.instances.get(member)
         if (actor := self._resources.actor) is not None and instance is not None:
@@ -133,9 +122,6 @@ class ReadingSupervisor:
 
     async def _find_store_endpoint(self, store_id: int) -> Endpoint:
         """Return a store's gRPC endpoint from its platform, or else from its advertised address."""
-        from console.faults.server_endpoint import open_store_endpoint
-        from console.tikv.grpc_channel import Endpoint
-
         for store in self._resources.pipeline.cluster.stores.values():
             if store.pd is not None and store.pd.id == store_id:
                 break

@@ -4,8 +4,6 @@ In some go-ycsb builds, the client library never reconnects to a store that was 
 wait forever although the cluster is healthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from statistics import fmean
 

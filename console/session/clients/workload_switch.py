@@ -1,7 +1,5 @@
 """Starts and stops a session's workload: the `--load` tool, the project's load generator or the built-in workload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.faults.actor import Actor

@@ -1,7 +1,5 @@
 """Opens the database for the commands that must not be delayed."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 
 from console.settings import get_state_dir

@@ -1,7 +1,5 @@
 """Renews the lab lease, hosts the revert loop, and cleans up after crashed consoles."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

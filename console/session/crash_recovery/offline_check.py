@@ -1,7 +1,5 @@
 """Chooses the labs in which `revert` and `injections` look for other users' faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Reverts injections and arms labs from the command line, using the journal instead of a running console."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Starts a watchdog for the faults that have lost theirs, as after a power loss."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 
@@ -18,6 +16,7 @@ from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs_with_live
 from console.storage.leases import CONSOLE_LEASE, find_holder, has_watchdog
 from console.util.own_process import describe_operator
+lazy from console.faults.watchdog import ensure_watchdog_running
 
 from .journal_access import open_journal
 
@@ -58,8 +57,6 @@ async def _attend_lab(db: Database, lab: KnownLab) -> list[Unattended]:
 
 async def _start_watchdog(db: Database, lab: KnownLab) -> str:
     """Return why none could be started, or an empty string."""
-    from console.faults.watchdog import ensure_watchdog_running  # It is slow to import, and rarely needed.
-
     try:
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:

@@ -3,8 +3,6 @@
 `Ambiguity.probe` names the type of test, and `Ambiguity.test` describes it to the user.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Runs one diagnosis at a time, and stores the answers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence

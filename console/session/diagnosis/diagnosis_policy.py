@@ -1,7 +1,5 @@
 """Decides when to diagnose an incident, and whether to use the rules or the model."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """The gate for every request to a language model: consent, the daily budget and the audit log."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

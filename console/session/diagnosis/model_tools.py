@@ -1,7 +1,5 @@
 """Executes a model's read-only tool calls. It can choose what to read, but never supplies a query."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """Scores a diagnosis against the injected fault, and finds the start of incidents that predate the session."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.fault import Injection

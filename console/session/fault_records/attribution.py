@@ -1,7 +1,5 @@
 """Decides which incidents belong to an injected fault, which are its side effects, and which are unrelated."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """Summarizes a fault record for reports: its cause, its detection time, its impact on each app, and advice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from console.model.clients.impact_summary import ImpactSummary

@@ -3,8 +3,6 @@
 Milestones such as `record.diagnosed`, `record.healthy` and `injection.called` are session times, or None until reached.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Adds client impact to fault records, and updates their diagnosis text to match."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Groups the injections of one request with their revert times."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Builds a fault record from its incidents, with the best diagnosis and the detection, diagnosis and revert times."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Adds the data derived from fault records to a view: chart marks and diagnosis text."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.incidents.diagnosis import RULES_AUTHOR, DiagnosisRun

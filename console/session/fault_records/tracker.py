@@ -7,8 +7,6 @@ A record passes through these stages:
 3. *Closed*: nothing has changed for `CLOSE_AFTER_S`, or the actor no longer lists its injections. It is kept as it is.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The `doctor` check of how much space the data directory takes, and how to free it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

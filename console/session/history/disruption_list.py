@@ -4,8 +4,6 @@ A session log has the measurements. The journal adds the faults that no console 
 Tickets add the outages that no log has, such as those from before session logs existed.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import defaultdict

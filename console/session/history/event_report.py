@@ -1,14 +1,11 @@
 """Loads the report of a period or a session, and writes a session's HTML page."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.model.incidents.ticket import Ticket, TicketState
 from console.model.results.disruption import Note, SessionLog
@@ -27,12 +24,10 @@ from console.storage.session_logs import FOLDER, list_session_logs, unpack_sessi
 from console.storage.ticket_histories import list_histories
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.virtual_time import is_virtual_time
+lazy from console.session.parts import SessionParts
 
 from . import disruption_list as merging
 from . import report_masking as masking
-
-if TYPE_CHECKING:
-    from console.session.parts import SessionParts
 
 MAX_LEAD_S = 86400.0  # A test that began this long before a period can have injected a fault in it.
 

@@ -1,7 +1,5 @@
 """Decides which parts of a recording hold evidence, so that rotation must keep them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from console.model.consistency import CheckState

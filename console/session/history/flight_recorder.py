@@ -1,7 +1,5 @@
 """Manages session recordings: file naming, write errors and compression."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import gzip

@@ -1,7 +1,5 @@
 """Gives the UI access to stored data, such as the audit log and KPIs, and to external service checks."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Mapping
@@ -17,6 +15,8 @@ from console.storage.audit_log import audit
 from console.storage.audit_log.audit_rows import find_row, format_brief, format_details, list_related, parse_data
 from console.util.formatting import format_utc_second, pluralize
 from console.util.safe_output import clean_line, clean_lines
+lazy from console.reports.period_figures import load_period_figures
+lazy from console.session.service_checks import ServiceChecks
 
 from .run_reports import Reports
 from .text_search import LogReader, TextSearch, read_no_logs
@@ -145,7 +145,6 @@ class KpiReader:
         """Return the KPIs for the last `days` days, with their trends. Raises UnavailableError."""
         if self._db is None:
             raise UnavailableError("a recording has no KPIs")
-        from console.reports.period_figures import load_period_figures
 
         now = time.time()
         try:
@@ -207,7 +206,5 @@ class Lookups:
         """Check the status of the external services. Returns nothing in a replay."""
         if self._settings is None:
             return ()
-
-        from console.session.service_checks import ServiceChecks
 
         return await ServiceChecks(self._settings, get_state_dir()).check_all()

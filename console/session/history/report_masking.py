@@ -1,7 +1,5 @@
 """Decides what a report may reveal of a demo's masked apps and of a game master's secret fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from console.model.fault import HIDDEN_NAME, HIDDEN_TITLE

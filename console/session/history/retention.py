@@ -1,7 +1,5 @@
 """Decides which recordings expire, and deletes them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip

@@ -3,11 +3,8 @@
 The report modules are imported on first use, to keep session startup fast.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.model.results.checklist import Checklist
 from console.model.session.listed_rows import Comparison, ReportEntry
@@ -16,10 +13,15 @@ from console.model.session.tasks import Task
 from console.storage import Database, StorageError, runs
 from console.util.markdown import build_list, render_page
 from console.util.safe_output import clean_line
-
-if TYPE_CHECKING:
-    from console.storage.campaigns import StoredCampaign
-    from console.storage.started_runs import BegunRun
+lazy from console.reports.campaign_report import build_report, load_campaign_record
+lazy from console.reports.run_comparison import build_entry, compare_runs
+lazy from console.reports.run_result import build_run_result
+lazy from console.storage import campaigns, started_runs
+lazy from console.storage.campaigns import StoredCampaign
+lazy from console.storage.checklists import list_checklist_files, read_checklist
+lazy from console.storage.saved_runs import read_saved_run
+lazy from console.storage.started_runs import BegunRun
+lazy from console.util.input.text_file import has_file
 
 MAX_LINES = 2000
 MAX_RUNS = 500
@@ -37,8 +39,6 @@ class Reports:
         return () if self._db is None else await asyncio.to_thread(self._read_tests, self._db.path.parent)
 
     def _read_tests(self, home: Path) -> tuple[Checklist, ...]:
-        from console.storage.checklists import list_checklist_files, read_checklist
-
         self._tests = {path: self._tests.get(path) or read_checklist(path) for path in list_checklist_files(home)}
         return tuple(self._tests.values())
 
@@ -46,9 +46,6 @@ class Reports:
         """Return the runs, newest first. Raises UnavailableError."""
         if self._db is None:
             raise UnavailableError("a recording has no reports")
-        from console.reports.run_comparison import build_entry
-        from console.storage import campaigns, started_runs
-
         try:
             entries = [build_entry(r) for r in await runs.list_newest_runs(self._db, MAX_RUNS)]
             entries += [_build_begun_entry(r) for r in await started_runs.list_unfinished_runs(self._db)]
@@ -59,8 +56,6 @@ class Reports:
 
     async def read_result(self, run: str) -> Checklist | None:
         """Return the result of a finished run, or None for any other entry. Raises UnavailableError."""
-        from console.reports.run_result import build_run_result
-
         try:
             stored_run = None if self._db is None else await runs.find_run(self._db, run)
         except StorageError as error:
@@ -87,9 +82,6 @@ class Reports:
 
     async def _describe_unfinished(self, db: Database, name: str) -> tuple[str, ...]:
         """Return the report of a campaign, or of a run that is in progress or was abandoned."""
-        from console.reports.campaign_report import build_report, load_campaign_record
-        from console.storage import started_runs
-
         campaign = await load_campaign_record(db, name)
         if campaign is not None:
             return _clean_lines(build_report(campaign))
@@ -113,7 +105,6 @@ class Reports:
         """
         if self._db is None:
             raise UnavailableError("a recording has no reports")
-        from console.reports.run_comparison import compare_runs
 
         try:
             sides = [await _find_side(self._db, names) for names in (first, second)]
@@ -154,9 +145,6 @@ async def _find_run(db: Database, name: str) -> runs.StoredRun:
 
 
 def _read_saved_run(name: str) -> runs.StoredRun:
-    from console.storage.saved_runs import read_saved_run
-    from console.util.input.text_file import has_file
-
     if not name or not has_file(Path(name)):
         raise UnavailableError(f"no run {clean_line(name, 80)}")
     try:

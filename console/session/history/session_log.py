@@ -1,7 +1,5 @@
 """Keeps the session's log of faults and outages on disk, so that `report` has them even if the console is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Full-text search over stored data, component logs and built-in documentation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache
@@ -13,6 +11,7 @@ from console.storage import Database, StorageError, advice, tickets, watch_news
 from console.storage.search import cut_snippet, search_texts, split_words
 from console.util.formatting import format_utc_second
 from console.util.safe_output import clean_lines, clean_structure
+lazy from console.sim.scenarios import ScenarioError, load_scenarios
 
 from .run_reports import Reports
 
@@ -24,8 +23,6 @@ _MAX_LINE_LENGTH = 1000
 @cache
 def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
     """Return the built-in fault and scenario descriptions as (title, text), keyed by (type, name)."""
-    from console.sim.scenarios import ScenarioError, load_scenarios  # imported lazily to keep startup fast
-
     texts = {}
     for name, kind in load_platform().kinds.items():
         spec = kind.spec

@@ -4,8 +4,6 @@ Unconfirmed incidents and those with severity `info` get no ticket. An unwritabl
 Writes are retried later, and the failure is reported once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

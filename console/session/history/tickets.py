@@ -1,12 +1,9 @@
 """Lists and updates a lab's tickets, and drafts postmortems. Tickets require a database."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry
 from console.model.session.session_api import UnavailableError
@@ -18,10 +15,8 @@ from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
 from console.util.data_folder import claim_path, find_moved, make_private_folder, refuse_link
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.reports.incident_report import IncidentReport
-
+lazy from console.reports.incident_report import IncidentReport, NotRecordedError, build_incident_report
+lazy from console.reports.postmortem import PostmortemCase, build_postmortem
 
 POSTMORTEM_FOLDER = "postmortems"
 NO_TICKETS = "tickets require a database, which replays and --pd sessions do not have"
@@ -29,9 +24,6 @@ NO_TICKETS = "tickets require a database, which replays and --pd sessions do not
 
 async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
     """Return a ticket and its postmortem draft. Raises TicketError or StorageError."""
-    from console.reports.incident_report import NotRecordedError
-    from console.reports.postmortem import PostmortemCase, build_postmortem
-
     stored_ticket = await stored.find_ticket(db, ticket)
     if stored_ticket is None:
         raise stored.build_no_ticket_error(ticket)
@@ -56,8 +48,6 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
 
 def _read_incident(ticket: Ticket, home: Path) -> IncidentReport:
     """Rebuild a ticket's incident from its recording. Raises NotRecordedError."""
-    from console.reports.incident_report import NotRecordedError, build_incident_report
-
     if not ticket.record:
         raise NotRecordedError("no recording is available")
     if ticket.is_record_expired:

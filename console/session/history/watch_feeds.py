@@ -1,7 +1,5 @@
 """Loads repository events and undelivered critical alerts saved by `watch` into a session."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Uptime is later computed as a fraction of the monitored time, and store growth as a linear fit of the sizes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

@@ -1,7 +1,5 @@
 """Replays a recording, and asks the model whenever a live session with `auto = "model"` would have."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Mapping

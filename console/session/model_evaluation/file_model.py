@@ -1,7 +1,5 @@
 """Exchanges requests and answers through files, so that a model without an API can be measured."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Scores a model's first and last answer to each expected fault, beside what the rules said at the same times."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 

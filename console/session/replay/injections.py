@@ -1,7 +1,5 @@
 """Reconstructs the injections in a recording as the original session displayed them over time."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

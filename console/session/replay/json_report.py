@@ -1,7 +1,5 @@
 """Builds the output of `replay FILE --json`: a recording's incidents, optionally scored against the injected fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from statistics import median
 from typing import Any

@@ -1,7 +1,5 @@
 """Plays a recording as a session. The recording is evaluated once in the background, after which seeking is instant."""
 
-from __future__ import annotations
-
 import asyncio
 import bisect
 import math

@@ -1,7 +1,5 @@
 """Writes and reads the lines that a demo adds to a recording. Their source is `lab`, so detection never sees them."""
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,10 +1,7 @@
 """Derives the simulated cluster from the session options, and gives a session its simulated clients."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
-from typing import TYPE_CHECKING
 
 from console.faults.scratch.evidence import list_size_options
 from console.model.application import SimulatedKind
@@ -19,9 +16,8 @@ from console.sim.physics.sql.layer import SQL_ENDPOINT
 from console.sim.sql_driver import SimulatedConnection, WorldRunner
 from console.sim.sql_outages import set_outage
 from console.util.structs import replace
-
-if TYPE_CHECKING:
-    from console.workloads.app.probes import Application
+lazy from console.sim.sql_application import SimulatedSqlApplication
+lazy from console.workloads.app.probes import Application
 
 MAX_SQL_RATE = 20  # ops/s of the built-in workload, because each statement is simulated in the console's process
 
@@ -61,7 +57,6 @@ def connect_world(resources: SessionResources, call: WorldCall, run: WorldRunner
     def build_application(kind: SimulatedKind) -> Application:
         if not kind.uses_sql:
             return SimulatedApplication(call, kind)
-        from console.sim.sql_application import SimulatedSqlApplication
 
         return SimulatedSqlApplication(run, kind, resources.clock.speed)
 

@@ -1,7 +1,5 @@
 """Runs the consistency check or the built-in workload as a task, for simulated servers that have no socket."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine

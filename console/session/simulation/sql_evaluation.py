@@ -1,7 +1,5 @@
 """Scores the diagnosis of simulated SQL outages. Unlike other cases, they need a session, which probes and inspects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

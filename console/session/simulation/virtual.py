@@ -1,7 +1,5 @@
 """Observes and drives a simulated world in virtual time, with no sockets, threads or real waiting."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 
@@ -18,6 +16,7 @@ from console.workloads.consistency.config import CheckConfig, RunningClient
 
 from .cluster import connect_world
 from .world_lab import WorldLab
+lazy from .world_clients import WorldLoad, WorldRecorder
 
 SETTLE_S = 40.0  # Simulated time for the cluster to settle before the session starts.
 WORLD_STEP_S = 0.05
@@ -62,13 +61,9 @@ def attach_world(session: Session, lab: WorldLab) -> None:
         return replace(config, seed=str(lab.world.kernel.chance("clients").random())) if lab.is_stored else config
 
     def start_check(config: CheckConfig) -> RunningClient[CheckState]:
-        from .world_clients import WorldRecorder  # Imported lazily because it loads gRPC.
-
         return WorldRecorder(lab, db, add_seed(config))
 
     def start_load(config: LoadConfig) -> RunningClient[BuiltinLoadState]:
-        from .world_clients import WorldLoad
-
         return WorldLoad(lab, db, add_seed(config))
 
     async def call_world(action: Callable[[World], None]) -> None:

@@ -1,7 +1,5 @@
 """Runs the real consistency check and built-in workload clients in virtual time, with no subprocess or sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from functools import partial

@@ -4,8 +4,6 @@ Process and PD faults use their real implementations. Faults that need helper co
 simulated world instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import uuid

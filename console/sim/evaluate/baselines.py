@@ -1,7 +1,5 @@
 """Naive detection methods that serve as baselines for the console's own detection and diagnosis."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from random import Random

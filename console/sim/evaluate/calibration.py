@@ -4,8 +4,6 @@ Calibration uses Platt scaling on the log odds, `p' = sigmoid(slope * logit(p) +
 overconfidence. The fit uses Platt's smoothed targets so that it converges even if there are no mistakes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Simulates the Docker observation sources: events, container lists, stats and the workload log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any, Protocol

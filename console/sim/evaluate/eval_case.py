@@ -1,7 +1,5 @@
 """Evaluation cases and suites. A case is a scenario or a control, combined with a severity, a load and a seed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from itertools import product

@@ -4,8 +4,6 @@ The input is the `dev eval --json` result. Its keys are defined in `figures.py`,
 metrics, and a "flight" is one simulated run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from string.templatelib import Template
 from typing import Any

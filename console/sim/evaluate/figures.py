@@ -1,7 +1,5 @@
 """The schema of the `dev eval --json` output. Ratios are None if there are no samples."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NotRequired, TypedDict
 

@@ -1,7 +1,5 @@
 """Runs one evaluation case (a "flight"): injects a fault into a simulated world and collects the diagnoses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

@@ -1,7 +1,5 @@
 """Runs evaluation cases in parallel processes and aggregates the results into a JSON-serializable object."""
 
-from __future__ import annotations
-
 import multiprocessing
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor

@@ -1,7 +1,5 @@
 """Runs the fault helper (`chx`) in simulated containers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 The evaluations differ only in their `MatchRule`, which says which incidents qualify and which of them is preferred.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec import Struct

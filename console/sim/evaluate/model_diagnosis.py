@@ -1,7 +1,5 @@
 """Evaluates model-based diagnosis. The console detects the incidents, and the language model diagnoses them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 

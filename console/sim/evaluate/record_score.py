@@ -10,8 +10,6 @@ Expectations are read from `expected.toml` in the recording's directory, with on
 scored against the injections logged in it. Injected faults that are not scored are reported as excluded, with a reason.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Schedules the simulated observer's periodic polls at an adaptive rate."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count

@@ -4,8 +4,6 @@ A run has a fault to diagnose if its case accepts any fault type. Independently 
 raise no alarm. For example, a planned operation is a control whose correct diagnosis has severity `info`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

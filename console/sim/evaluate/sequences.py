@@ -5,8 +5,6 @@ Sequences include gaps of 0 to 30s, overlapping faults, repeated faults on one c
 An "act" is the name under which `ACT_BY_NAME` simulates a fault. It equals the fault type, except for `crash`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto

@@ -4,8 +4,6 @@ A cause is wrong if no fault that could have caused its incident has that type a
 or PD are never wrong here: the first exit of a crash loop is a kill, and a restart begins with a stop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from statistics import median
 

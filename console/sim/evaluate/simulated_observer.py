@@ -6,8 +6,6 @@ described in `docs/reference/recording-format.md`, which has fewer kinds and omi
 responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal

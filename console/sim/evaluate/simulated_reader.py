@@ -1,7 +1,5 @@
 """Runs the real read probe logic against a simulated world, without sockets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """SQL outages that the console cannot inject, and harmless controls, with the diagnosis that each should get."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Simulated faults that affect resources, PD settings, the workload and stored data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -5,8 +5,6 @@ function. It uses the same fault helper arguments or engine calls as the real fa
 function and register it in `STAGED_FAULTS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from random import Random

@@ -1,16 +1,11 @@
 """Simulates scale-out: a store in a newly created container joins PD and receives replicas."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.stores import StoreState
 from console.sim.physics.store.store import StoreNode
-
-if TYPE_CHECKING:
-    from console.sim.physics.world import World
+lazy from console.sim.physics.world import World
 
 BALANCE_PERIOD_S = 4.0  # PD's default store limit is 15 replicas per minute
 _STORE_COMMAND = re.compile(r"tikv-server .*--advertise-addr=([\w.-]+):20160")

@@ -1,7 +1,5 @@
 """Applies data-destroying faults to simulated stores. Each function returns a callback that ends the fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from console.sim.physics.panics import DAMAGED_LOG_ERROR, SNAPSHOT_RETRIES_S, panic

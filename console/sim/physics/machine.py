@@ -1,7 +1,5 @@
 """The simulated host environment that programs in containers act on, including files and cgroups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from console.sim.physics.client.pd_client import PdConnection

@@ -1,7 +1,5 @@
 """Simulates TiKV and PD panics, with realistic log output and exit codes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Assembles the simulation and builds a running, balanced cluster, as if started by Docker Compose."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping

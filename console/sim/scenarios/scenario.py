@@ -1,7 +1,5 @@
 """Loads and validates the failure scenario files. Each error is a single line that names the file and the problem."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

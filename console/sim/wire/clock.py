@@ -1,7 +1,5 @@
 """Keeps simulated time in step with real time, scaled by a speed factor."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """HTTP helpers shared by the simulated servers: requests, responses and the Prometheus 0.0.4 text format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from email.utils import formatdate
 from functools import lru_cache

@@ -7,8 +7,6 @@ out as with a DROP rule. Other systems treat this state as frozen.
 On Linux, a refused port stays reserved. On macOS it does not, because connections to a reserved port would hang.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Opens the containers' TCP ports, both published on 127.0.0.1 and on each container's loopback address."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -9,6 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable
 from random import SystemRandom
 from typing import Protocol
+lazy import socket
 
 from aiohttp import web
 
@@ -21,6 +20,8 @@ from console.sim.physics.world import World
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.tikv.server import StatusPort
 from console.util.own_process import allow_files_for
+lazy from console.sim.wire.pd.timestamp_service import TimestampService
+lazy from console.sim.wire.tikv.raw_service import RawService
 
 from .clock import SimClock
 from .listener import PortListener
@@ -60,8 +61,6 @@ def find_free_subnet() -> str:
 
 
 def _try_bind(host: str, port: int) -> None:
-    import socket
-
     with socket.socket() as probe:
         probe.bind((host, port))
 
@@ -195,8 +194,6 @@ class Ports:
         """Open a port that serves both HTTP and gRPC, like PD's client port."""
 
         def create_service(listener: PortListener) -> _GrpcService:
-            from console.sim.wire.pd.timestamp_service import TimestampService
-
             return TimestampService(self.clock, member, listener)
 
         handle = self._add_tcp_statistics(PdPort(self.world, self.clock, member).handle, member.container, CLIENT_PORT)
@@ -214,8 +211,6 @@ class Ports:
 
     def _open_grpc_port(self, node: StoreNode, host: str, port: int) -> PortListener:
         def create_service(listener: PortListener) -> _GrpcService:
-            from console.sim.wire.tikv.raw_service import RawService
-
             return RawService(self.clock, node, listener)
 
         opened = _Port(host, port, self._tls, create_grpc_service=create_service)

@@ -1,7 +1,5 @@
 """Derives each port's state from the reachability of its simulated process (docs/facts/diagnosis.md 3.2)."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.sim.physics.engine.containers import SimContainer

@@ -1,7 +1,5 @@
 """Simulates the retransmissions and the round-trip time that the kernel would report for a probe."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 

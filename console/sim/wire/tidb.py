@@ -1,7 +1,5 @@
 """A TiDB server's HTTP status port: `/status` and `/metrics`."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from console.sim.physics.network.fabric import draw_wire_delay

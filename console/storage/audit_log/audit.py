@@ -6,8 +6,6 @@ an HMAC under the data directory's key. Rows that predate the key are *unsealed*
 `verify` uses the files in `audit_anchor.py` to detect a log that was modified, truncated, rewritten or deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import hashlib

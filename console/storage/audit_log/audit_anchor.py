@@ -5,8 +5,6 @@ hash of the latest row. The same anchor is periodically appended to a file in th
 files are signed with the key.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import hmac

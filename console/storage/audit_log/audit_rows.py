@@ -1,7 +1,5 @@
 """Queries on the audit log: row data, related rows, action counts, user activity and scheduled job results."""
 
-from __future__ import annotations
-
 import json
 from itertools import starmap
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Stores which model servers the user has allowed, and what their requests cost."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -5,8 +5,6 @@ This works because the tables are STRICT and all have different shapes. The sqli
 but is missing from some builds, including Debian's. File format: https://sqlite.org/fileformat2.html 1.5 to 2.1.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import struct
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ This is needed in read-only directories, where SQLite cannot open a database in 
 last writes of a crashed console. File formats: https://sqlite.org/fileformat2.html 1.3 and 4.
 """
 
-from __future__ import annotations
-
 import array
 import struct
 import sys

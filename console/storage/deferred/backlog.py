@@ -4,8 +4,6 @@ A revert must not wait for the database, and its record must outlive the process
 again. Readers therefore apply the backlog to the rows that they have read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Flushes the backlogs of all types."""
 
-from __future__ import annotations
-
 from console.storage.audit_log.audit import AUDIT_BACKLOG
 from console.storage.database import Database
 from console.storage.labs import ARMING_BACKLOG

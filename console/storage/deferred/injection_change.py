@@ -1,7 +1,5 @@
 """One change of a journaled injection, which is written to the database immediately or from the backlog."""
 
-from __future__ import annotations
-
 import json
 import logging
 from sqlite3 import Connection

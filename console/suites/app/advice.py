@@ -1,7 +1,5 @@
 """Builds the advice shown after `app test`. A cause is named only if probe errors or the control run support it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The named checks of `app test`, and the verdict that their merged result maps to."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from console.model.application import DataStatus, Verification

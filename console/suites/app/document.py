@@ -1,7 +1,5 @@
 """Builds the result document of `app test`."""
 
-from __future__ import annotations
-
 import shlex
 
 from console.experiments.runs.session_application import list_application_options

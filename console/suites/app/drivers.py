@@ -4,8 +4,6 @@ Each row has an example in `docs/examples`. `tests/real/test_driver_timeouts.py`
 measures the result on a real TiDB server.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

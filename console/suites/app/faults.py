@@ -1,7 +1,5 @@
 """The faults that `app test` runs against an application. See docs/reference/applications.md."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.faults.api_version import USES_API_V2

@@ -1,7 +1,5 @@
 """Describes the app under test, and names it as its owner would."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Sequence

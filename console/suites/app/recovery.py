@@ -3,8 +3,6 @@
 See docs/internals/test-methods.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Spreads the app's data across regions and stores for `app test`. It changes nothing outside a scratch lab."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

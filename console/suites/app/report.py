@@ -1,7 +1,5 @@
 """The complete result of `app test`, and its JSON form."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

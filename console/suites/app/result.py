@@ -1,7 +1,5 @@
 """The result of `app test` for one fault."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED, Period, ProbeErrorKind, Verification

@@ -1,7 +1,5 @@
 """Builds the result row of one `app test` fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from console.model.application import (

@@ -1,7 +1,5 @@
 """Runs the `app test` faults in sequence, and evaluates the app and its data after each one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from console.experiments.runs.client_use import observe_application

@@ -1,11 +1,8 @@
 """Finds a SQL app's tables, and the TiDB server and store to target so that a fault affects the app."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
@@ -18,9 +15,7 @@ from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
 from console.tikv.region_route import list_regions_in
 from console.util.formatting import join_words
-
-if TYPE_CHECKING:
-    from console.tidb.sql_probe import SqlProbe
+lazy from console.tidb.sql_probe import SqlProbe
 
 PROBING_PERIODS = 3
 PROBING_PERIOD_S = 3.3

@@ -1,7 +1,5 @@
 """Finds a store that the app's probe depends on, when other clients hide its requests in the metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from console.experiments.runs.harness import RunHarness

@@ -1,7 +1,5 @@
 """Stores each `app test` fault as a run, so that it is available to reports, JUnit and `experiment compare`."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

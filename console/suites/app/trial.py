@@ -1,7 +1,5 @@
 """Runs one fault of `app test`, and collects the evidence about the app and its data."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass

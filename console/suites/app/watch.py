@@ -1,7 +1,5 @@
 """Watches the cluster and the app during `app test`, and waits until there is enough evidence for the next step."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.experiments.runs.harness import RunHarness

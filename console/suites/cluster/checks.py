@@ -1,7 +1,5 @@
 """The checks of a `cluster test` scenario. A run passes only if every check that applies to it passes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Checks whether the workload and the host allow a scenario's throughput to be judged."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.experiments.runs.harness import POLL_S, RunHarness

@@ -1,7 +1,5 @@
 """Runs the consistency check for one `cluster test` scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from console.experiments.runs.harness import RunHarness

@@ -1,7 +1,5 @@
 """Starts the command of `--during` in the background, and limits the size and number of its logs."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Builds the result document of `cluster test`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.advice import Advice, merge_advice

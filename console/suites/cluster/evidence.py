@@ -1,7 +1,5 @@
 """The evidence of one `cluster test` scenario."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from console.faults.scratch.record import ScratchRecord

@@ -1,7 +1,5 @@
 """Explains a scenario's verdict: the cause of a slow failover and its fix, or what clients experienced in a pass."""
 
-from __future__ import annotations
-
 import math
 
 from console.faults.scratch.evidence import format_place

@@ -1,7 +1,5 @@
 """Watches the workload's SQL connections for requests that hang during a fault."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """One `cluster test`, from planning to the saved report. The CLI and the dashboard both run it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The scenario of `cluster test --during`, which measures the user's own command instead of a fault."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import subprocess

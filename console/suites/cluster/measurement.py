@@ -1,7 +1,5 @@
 """Summarizes the client impact of one scenario as metrics such as outage duration and recovery time."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Plans `cluster test`: decides whether each scenario runs, is skipped, or fails based on the topology alone."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Describes the plan of `cluster test`, for the confirmation in the CLI and in the task launcher."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.component import Role

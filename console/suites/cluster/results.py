@@ -1,7 +1,5 @@
 """The results of `cluster test`, as they are measured. `document.py` turns them into the saved result."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

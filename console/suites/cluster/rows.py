@@ -1,7 +1,5 @@
 """Builds the result row of one `cluster test` scenario, around the measurement that decided its verdict."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.advice import Advice

@@ -1,7 +1,5 @@
 """Defines the `cluster test` scenarios and selects their targets from the current topology."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from collections.abc import Iterable, Mapping

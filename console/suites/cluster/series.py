@@ -1,7 +1,5 @@
 """Runs the planned scenarios of `cluster test`, and fills in the report."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from console.experiments.runs.harness import RunHarness

@@ -1,7 +1,5 @@
 """Prepares `cluster test`: describes the cluster, checks the prerequisites, and starts the workload."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

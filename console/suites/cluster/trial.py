@@ -1,7 +1,5 @@
 """One attempt at a `cluster test` scenario: what it waits for, and what it measures."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Waits for the steady state, the failover and the rejoin during `cluster test`."""
 
-from __future__ import annotations
-
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact

@@ -1,7 +1,5 @@
 """Measures the cost of a lab's election settings: idle CPU usage, and elections triggered by short pauses."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Builds the result document of `experiment tune`: both outages, the cost, the settings and their rollout."""
 
-from __future__ import annotations
-
 import statistics
 
 from console.model.advice import Advice

@@ -1,7 +1,5 @@
 """Builds the `experiment tune` report: the verdict, the candidate's costs and its config snippet."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

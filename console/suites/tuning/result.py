@@ -1,7 +1,5 @@
 """Results of `experiment tune`, which measures the overhead of election settings on a healthy cluster."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.component import Role

@@ -1,7 +1,5 @@
 """Runs an experiment with the baseline and candidate settings in turn, until the comparison is clear."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence

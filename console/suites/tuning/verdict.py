@@ -1,7 +1,5 @@
 """The verdict of `experiment tune`: whether a candidate is safe and shortens the outage, or needs more runs."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

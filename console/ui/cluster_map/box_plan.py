@@ -1,7 +1,5 @@
 """Chooses the sizes and positions of the cluster map's boxes for the available space. A tier is a row of boxes."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec import Struct

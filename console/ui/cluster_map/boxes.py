@@ -15,8 +15,6 @@ Boxes that do not fit in one tier continue in a second tier below the clients. A
 joins them to PD.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple

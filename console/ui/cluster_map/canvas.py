@@ -1,7 +1,5 @@
 """The grid of styled cells that the cluster map is drawn on, and the link state markers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from console.model.health.component_status import LinkState

@@ -1,7 +1,5 @@
 """Lays out the cells inside a map box, using the largest style that fits: tiles, spaced glyphs or plain glyphs."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The state of the SQL endpoint, as shown on the cluster map and in the topology table."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from console.model.view import View

@@ -1,7 +1,5 @@
 """Builds the cluster map content: a node per store or store group, labels for other servers, and the client status."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

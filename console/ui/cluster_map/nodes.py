@@ -1,7 +1,5 @@
 """The cluster map content: a node per store or store group, labels for other servers, and the client status."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

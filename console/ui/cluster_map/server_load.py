@@ -1,7 +1,5 @@
 """Formats the request rate and latency of stores and TiDB servers for the map, based on their metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from console.model.cluster import Cluster, StoreMetrics

@@ -6,8 +6,6 @@ PD ● pd0 ★ pd1 ● pd2            peers
                  clients: active ┘
 """
 
-from __future__ import annotations
-
 from console.model.health.component_status import Links
 from console.ui.styled_text import clip, measure_width
 

@@ -1,7 +1,5 @@
 """Draws the store list inside a zone or host box. Each row shows a store's name and its status or leader count."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.ui.styled_text import Line, cut, line, measure_width, pad

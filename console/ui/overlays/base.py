@@ -1,7 +1,5 @@
 """The base class for dialogs, and the interface that a screen implements to host them."""
 
-from __future__ import annotations
-
 from typing import Protocol, cast
 
 from textual import on

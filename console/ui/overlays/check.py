@@ -1,7 +1,5 @@
 """The dialog that previews a consistency check and starts it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.model.consistency import CheckPreview, CheckRequest

@@ -1,7 +1,5 @@
 """The prompts at the bottom of the screen: the command prompt with completion, and the filter prompt."""
 
-from __future__ import annotations
-
 from textual import events
 from textual.app import ComposeResult
 from textual.geometry import Region

@@ -1,7 +1,5 @@
 """Dialogs for choosing a fault type for a target, or a target for a fault type."""
 
-from __future__ import annotations
-
 import string
 from itertools import groupby
 
@@ -23,6 +21,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, fit_words, line
 from console.ui.widgets.listing import Row
 
 from .base import Overlay
+lazy from .preview import PreviewForm
 
 PICKER_KEYS = line(
     *(("type", "key"), (" to filter", "dim"), (" · ", "faint")),
@@ -171,7 +170,6 @@ class KindPicker(Picker):
         if not can_inject(self.view, entry.fault, self.target):
             await self.host.open_overlay(TargetPicker(entry.fault))
             return
-        from .preview import PreviewForm
 
         await self.host.open_overlay(
             PreviewForm(entry.fault, self.target, build_previous=lambda: KindPicker(self.target))
@@ -205,8 +203,6 @@ class TargetPicker(Picker):
     async def accept(self) -> None:
         """Open the preview for the selected target."""
         if self.sheet.cursor:
-            from .preview import PreviewForm
-
             await self.host.open_overlay(
                 PreviewForm(self.fault, self.sheet.cursor, build_previous=lambda: TargetPicker(self.fault))
             )

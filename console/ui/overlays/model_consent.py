@@ -1,7 +1,5 @@
 """The dialog that asks whether the model may be used."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.model.session.session_api import ModelConsent

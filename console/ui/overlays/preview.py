@@ -1,7 +1,5 @@
 """The injection preview dialog, with the expected effect, safety check results and editable parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from textual import events

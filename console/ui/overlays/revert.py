@@ -1,7 +1,5 @@
 """Dialogs that show revert progress and results after the kill switch or a quit, and the prompt to re-arm."""
 
-from __future__ import annotations
-
 from console.model.fault import Outcome, Revert
 from console.model.labs.lab_check import NOTHING_OWN, LabCheck
 from console.model.session.tasks import TASK_STOPPING

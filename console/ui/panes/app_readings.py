@@ -1,7 +1,5 @@
 """What the Apps pane reports: the condition of each SQL app, or the reason why apps are not measured."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from itertools import takewhile
 from typing import NamedTuple

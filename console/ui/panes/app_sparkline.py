@@ -1,7 +1,5 @@
 """Draws the recent traffic of one SQL app in one line."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

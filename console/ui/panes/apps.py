@@ -1,7 +1,5 @@
 """The Apps pane: one row for each SQL app, with its state, rates and recent traffic."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Sequence

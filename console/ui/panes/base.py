@@ -1,7 +1,5 @@
 """The base class for dashboard panes, which handles titles, collapsing and stale state."""
 
-from __future__ import annotations
-
 from console.model.health.cluster_level import explain_unknown_state
 from console.model.view import ChapterFocus, View
 from console.ui.formatting import format_age

@@ -1,7 +1,5 @@
 """Draws the consistency check as a single line below the chart, aligned with its time axis."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from itertools import dropwhile

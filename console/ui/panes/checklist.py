@@ -1,7 +1,5 @@
 """The checklist of a running or finished test, which takes the place of the Faults pane."""
 
-from __future__ import annotations
-
 from console.model.checks import CheckStatus
 from console.model.results.checklist import Checklist
 from console.ui.keys import Where, build_bindings

@@ -1,7 +1,5 @@
 """The Diagnosis pane: the streaming diagnosis, ranked hypotheses, the deciding test and the recommended action."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import NamedTuple, cast

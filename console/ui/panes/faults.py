@@ -1,7 +1,5 @@
 """The Faults pane: active injections with their remaining time, followed by the outcomes of earlier faults."""
 
-from __future__ import annotations
-
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.injections.fault_record import FaultRecord
 from console.model.labs.lab_check import ForeignFault

@@ -1,7 +1,5 @@
 """Lays out labeled rows of sentences in a limited height, dropping whole sentences instead of cutting them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

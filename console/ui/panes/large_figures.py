@@ -1,7 +1,5 @@
 """Draws durations in large digits with their captions. A caption is shortened by rewording, and never cut."""
 
-from __future__ import annotations
-
 import math
 from string import ascii_lowercase
 from typing import NamedTuple

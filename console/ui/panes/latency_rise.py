@@ -1,7 +1,5 @@
 """Decides when the Throughput pane charts latency, because clients slowed down while their throughput held."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

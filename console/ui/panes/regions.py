@@ -1,7 +1,5 @@
 """The widgets of the Regions screen: the region table and the details of the selected region."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from console.model.cluster import Cluster, PdRegion

@@ -1,7 +1,5 @@
 """Shows an experiment's plan before it runs, live metrics while it runs, and the result afterward."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import zip_longest
 

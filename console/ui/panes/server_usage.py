@@ -1,7 +1,5 @@
 """The CPU, disk and latency of each server, which the timer pane shows until there is a fault to time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.model.cluster import Cluster

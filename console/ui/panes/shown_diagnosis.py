@@ -8,8 +8,6 @@ picks the text to show for it. A diagnosis *is over* when its symptoms have ende
 as long as the injected fault has not been reverted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.impact_periods import ImpactPeriod, ImpactType, measure_overlap

@@ -1,7 +1,5 @@
 """The dashboard's event strip, which shows the latest timeline events with the newest at the bottom."""
 
-from __future__ import annotations
-
 import re
 
 from textual.reactive import reactive

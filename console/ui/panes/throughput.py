@@ -1,7 +1,5 @@
 """The Throughput pane: client throughput compared with the baseline, with the consistency check below the chart."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from console.model.clients.reads import ReadRound

@@ -10,8 +10,6 @@ The pane shows `FaultRecord`s, and relies on these of their fields:
     ended     when the fault was removed; `running` stays true after that until its incidents have closed
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from itertools import zip_longest

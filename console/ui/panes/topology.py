@@ -1,7 +1,5 @@
 """The Topology pane, which shows the cluster as a map or as a table of states by source."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

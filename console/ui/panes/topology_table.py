@@ -1,7 +1,5 @@
 """The table form of the Topology pane: each server's state by source, and region health."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Saves a result as an SVG picture and a Markdown page, for sharing."""
 
-from __future__ import annotations
-
 import io
 import re
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Draws a result document as styled lines, for both the dashboard and the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain, pairwise
 

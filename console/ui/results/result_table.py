@@ -1,7 +1,5 @@
 """Draws the rows of a result: the figure that decided each, its bar against the limit, and a small chart."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from console.model.checks import CheckStatus

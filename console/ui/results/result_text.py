@@ -1,7 +1,5 @@
 """Writes a result document to a terminal or a pipe."""
 
-from __future__ import annotations
-
 import io
 import shutil
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The audit log screen: recent entries, the log's integrity status, and details of the selected entry."""
 
-from __future__ import annotations
-
 from textual import on
 from textual.app import ComposeResult
 

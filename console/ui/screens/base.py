@@ -1,7 +1,5 @@
 """The base class for screens, which provides the header, bars, footer, dialog hosting and common actions."""
 
-from __future__ import annotations
-
 import os
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -36,6 +34,9 @@ from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
 from console.util.structs import replace
+lazy from console.ui.overlays.command import CommandPrompt, FilterPrompt
+lazy from console.ui.overlays.revert import ArmPrompt
+lazy from console.ui.screen_copies import save_screenshot
 
 _INPUT_ACTIONS = frozenset({"command", "filter", "search", "ask", "arm"})
 _TEST_ACTIONS = frozenset({"rerun", "stop_test", "fast_forward"})
@@ -462,23 +463,15 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.console.show_help(self.list_places())
 
     async def action_command(self) -> None:
-        from console.ui.overlays.command import CommandPrompt
-
         await self.open_overlay(CommandPrompt())
 
     async def action_search(self) -> None:
-        from console.ui.overlays.command import CommandPrompt
-
         await self.open_overlay(CommandPrompt("search "))
 
     async def action_ask(self) -> None:
-        from console.ui.overlays.command import CommandPrompt
-
         await self.open_overlay(CommandPrompt("ask "))
 
     async def action_filter(self) -> None:
-        from console.ui.overlays.command import FilterPrompt
-
         await self.open_overlay(FilterPrompt(self.get_filter()))
 
     def action_diagnose(self) -> None:
@@ -491,8 +484,6 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.console.operator.control_check("")
 
     async def action_arm(self) -> None:
-        from console.ui.overlays.revert import ArmPrompt
-
         await self.open_overlay(ArmPrompt())
 
     def action_experiments(self) -> None:
@@ -542,8 +533,6 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.focus_next(Listing)
 
     def action_screenshot(self) -> None:
-        from console.ui.screen_copies import save_screenshot
-
         self.console.show_notice(*save_screenshot(self.app, self.console.screenshot_dir))
 
     def action_theme(self) -> None:

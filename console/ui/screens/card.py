@@ -1,7 +1,5 @@
 """The session summary screen, which is shown at the end of a demo and stays open afterward."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 
 from console.model.view import ChapterFocus, View

@@ -1,7 +1,5 @@
 """The consistency check screen, which shows each client's operations as a lane below the fault timeline."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 from textual.app import ComposeResult

@@ -1,7 +1,5 @@
 """The dashboard: the panes and the event strip on one screen."""
 
-from __future__ import annotations
-
 from textual import on
 from textual.app import ComposeResult
 from textual.layout import Layout
@@ -27,6 +25,8 @@ from console.ui.panes.topology import Topology
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing
 from console.util.structs import replace
+lazy from console.ui.overlays.inject import KindPicker
+lazy from console.ui.screen_copies import save_card
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen
@@ -310,8 +310,6 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     async def action_inject(self) -> None:
         """Open the fault picker for the selected target."""
-        from console.ui.overlays.inject import KindPicker
-
         if not self.console.connected:
             self.console.show_notice("not connected yet", "warn")
         elif self.target:
@@ -357,8 +355,6 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.action_zoom()
 
     def action_card(self) -> None:
-        from console.ui.screen_copies import save_card
-
         self.console.show_notice(*save_card(self.console.view, self.console.screenshot_dir))
 
     def _show_pane(self, pane: Pane) -> None:

@@ -1,7 +1,5 @@
 """The component details screen: its state by source, the platform's details about it, and the tail of its log."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The experiment screens: the library with the selected experiment's plan, and the progress of a run."""
 
-from __future__ import annotations
-
 from textual import on
 from textual.app import ComposeResult
 

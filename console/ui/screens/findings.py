@@ -1,7 +1,5 @@
 """The lower pane of the incidents screen: the findings of an incident, and its ticket."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The help screen, generated from the key table: common keys by task, then all keys and commands."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import chain, groupby, zip_longest
 from typing import NamedTuple

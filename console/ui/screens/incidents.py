@@ -3,8 +3,6 @@
 The selected incident's findings and ticket history are shown below the list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Base classes for screens that reload their data periodically and for screens with replay and demo controls."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from console.model.session.session_api import UnavailableError

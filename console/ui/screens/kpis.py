@@ -1,7 +1,5 @@
 """The KPI screen, which shows each KPI with its target and trend over a time window."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 
 from console.model.session.listed_rows import Kpi, KpiResult

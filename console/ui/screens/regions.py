@@ -1,7 +1,5 @@
 """The regions screen: each region's leader and followers by store, above the throughput chart or region details."""
 
-from __future__ import annotations
-
 from textual import on
 from textual.app import ComposeResult
 

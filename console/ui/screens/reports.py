@@ -1,7 +1,5 @@
 """The reports screen, which lists local runs above the selected report or a comparison of two runs."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 from itertools import chain, pairwise

@@ -1,7 +1,5 @@
 """The result screen: a task's verdict, rows and advice, and one page for each row."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 from textual.containers import Horizontal
 

@@ -1,7 +1,5 @@
 """The search screen, which lists results newest first, above the text of the selected result."""
 
-from __future__ import annotations
-
 from textual import on
 from textual.app import ComposeResult
 

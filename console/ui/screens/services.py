@@ -1,7 +1,5 @@
 """The services screen, which shows whether each integration is up or down, and for how long."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 
 from console.model.session.listed_rows import ServiceState, ServiceStatus

@@ -1,7 +1,5 @@
 """The task launcher, which shows a task's plan, lets the user choose scenarios, and starts it."""
 
-from __future__ import annotations
-
 import shlex
 
 from textual.app import ComposeResult

@@ -1,7 +1,5 @@
 """The full event timeline screen. It can be filtered, and follows new events until you scroll."""
 
-from __future__ import annotations
-
 from textual.app import ComposeResult
 from textual.reactive import reactive
 

@@ -1,10 +1,8 @@
 """The app's terminal output layer, which writes only changed cells and skips frames when the terminal is slow."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from rich.color import ColorSystem
 from rich.console import RenderableType
@@ -23,10 +21,8 @@ from textual.widget import Widget
 from textual.worker import WorkerFailed
 
 from .image import CellUpdate, Piece, TerminalImage, list_pieces
-
-if TYPE_CHECKING:
-    from ..widgets.board import Board
-    from .driver import TerminalDriver
+lazy from ..widgets.board import Board
+lazy from .driver import TerminalDriver
 
 MAX_WAITING_FRAMES = 2  # A longer queue would only show outdated frames.
 RETRY_DELAY_S = 0.1  # Delay before a skipped frame is retried.
@@ -69,7 +65,6 @@ class TerminalApp(App[int], inherit_bindings=False):
         """Return the console's terminal driver, which has custom input handling."""
         if constants.DRIVER is not None:  # Textual's tools set their own driver.
             return super().get_driver_class()
-        from .driver import TerminalDriver
 
         return TerminalDriver
 

@@ -4,8 +4,6 @@ Such a paste looks exactly like keys that were typed ahead over a slow link. Bot
 arrives apart from other input may change something.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -4,8 +4,6 @@ Textual's input thread dies on invalid UTF-8 and queues input without limit. Thi
 parsing. It also truncates pastes, strips their control characters and always terminates them, all in linear time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

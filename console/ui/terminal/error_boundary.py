@@ -1,7 +1,5 @@
 """The base class for widgets and screens, which reports their errors to the app instead of crashing."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Textual writes whole line segments from a widget's left edge, each with its full
 overhead would be most of the output.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice

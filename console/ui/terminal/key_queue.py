@@ -1,7 +1,5 @@
 """Delivers terminal keys to the app in order, each after the previous one has been handled."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

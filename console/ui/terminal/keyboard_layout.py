@@ -4,8 +4,6 @@ A Latin layout, such as Dvorak, has its own key for each shortcut. In any other 
 the same position. The Kitty keyboard protocol reports that key if Ctrl is held. Common layouts are also listed here.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import unicodedata

@@ -1,7 +1,5 @@
 """ASCII fallback for terminals and fonts that lack box-drawing and block characters."""
 
-from __future__ import annotations
-
 import codecs
 import locale
 import re

@@ -1,7 +1,5 @@
 """The footer and the status bars for disarming, unsent alerts, the consistency check, demo captions and replays."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from textual import events

@@ -1,7 +1,5 @@
 """The base class for widgets that display styled lines and redraw only the cells that changed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, Self, cast
 

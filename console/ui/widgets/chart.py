@@ -1,7 +1,5 @@
 """Draws throughput and latency line charts. Throughput is scaled to its baseline, and drops are shaded."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby

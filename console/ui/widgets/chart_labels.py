@@ -4,8 +4,6 @@ A label has a background only inside its own period, where it cannot make the pe
 plain text with an arrow. It never covers the curve, the time axis or other text, and is omitted if there is no room.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A marker is usually a `ChartMark` value. In a summary of several faults, it can be a fault number, such as `◆2`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from console.model.view import ChartMark

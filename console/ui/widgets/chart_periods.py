@@ -1,7 +1,5 @@
 """Draws client impact periods on a chart, as shaded areas and as bands on the time axis."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

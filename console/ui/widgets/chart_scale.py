@@ -1,7 +1,5 @@
 """Chooses the vertical scale of the throughput chart. Everything fits except the bursts in which clients catch up."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol

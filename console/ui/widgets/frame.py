@@ -1,7 +1,5 @@
 """Draws the border of a list, with its titles and its scrollbar."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """The one-line header, which shows the cluster and console state and always ends with the kill switch."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from enum import Enum, auto

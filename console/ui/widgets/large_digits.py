@@ -1,7 +1,5 @@
 """Draws numbers in three-row digits that an audience can read from a distance."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from console.ui.styled_text import Line

@@ -1,7 +1,5 @@
 """The base class for scrollable, bordered lists with row selection and optional auto-scrolling."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The base class for log views, whose wrapped entries can also be selected with the keyboard."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, cast
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ The selection is Textual's own `Screen.selections`. In its offsets, y is the row
 character index in the row.
 """
 
-from __future__ import annotations
-
 from rich.segment import Segment
 from textual.geometry import Region
 from textual.selection import Selection

@@ -1,7 +1,5 @@
 """The time axis of a chart: a fixed scrolling window or a whole session, with clock ticks."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

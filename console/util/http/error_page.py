@@ -1,7 +1,5 @@
 """Reduces the error page of a proxy or gateway to one line of text."""
 
-from __future__ import annotations
-
 import html
 import re
 

@@ -1,7 +1,5 @@
 """Streaming reads of HTTP bodies that stop as soon as the size limit is exceeded."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Protocol

@@ -4,8 +4,6 @@ The client does not follow redirects, store cookies, decompress bodies or read e
 same names as in httpx, and those names appear in recordings (docs/reference/recording-format.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

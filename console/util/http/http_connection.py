@@ -1,7 +1,5 @@
 """A single HTTP/1.1 connection that handles requests sequentially."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

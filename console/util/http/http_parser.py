@@ -1,7 +1,5 @@
 """An HTTP/1.1 response parser based on httptools (llhttp), with limits on everything except the body."""
 
-from __future__ import annotations
-
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
 from .http_request import CONTROL_CHARACTER, TOKEN

@@ -1,7 +1,5 @@
 """HTTP connections through an HTTP, HTTPS or SOCKS5 proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

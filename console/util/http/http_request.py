@@ -1,7 +1,5 @@
 """URL parsing and HTTP/1.1 request encoding."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Graceful shutdown of an asyncio server."""
 
-from __future__ import annotations
-
 import asyncio
 
 # The event loop iterations that it takes for an accepted connection to get its transport and then its handler.

@@ -4,8 +4,6 @@ The owner is looked up with the kernel's socket diagnostics (Linux only). See li
 inet_diag.h.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 import socket
@@ -18,6 +16,8 @@ from functools import cache
 from typing import Any
 
 from msgspec import Struct
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 _SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
@@ -126,9 +126,6 @@ def check_ed25519(public_key: str, message: bytes, given: str) -> None:
         public_key: The public key in hexadecimal.
         given: The signature in hexadecimal.
     """
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
     try:
         Ed25519PublicKey.from_public_bytes(bytes.fromhex(public_key)).verify(bytes.fromhex(given), message)
     except (ValueError, InvalidSignature) as error:

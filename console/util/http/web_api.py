@@ -1,10 +1,13 @@
 """Blocking requests to third-party HTTP APIs (PagerDuty, Discord, GitHub, Vault), with a timeout and a size limit."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Any
+lazy from datetime import UTC, datetime
+lazy from email.utils import parsedate_to_datetime
+
+lazy import httpx
+lazy from socksio import SOCKSError
 
 from console.util.input import caps, json_text
 
@@ -43,9 +46,6 @@ def call_api(
 
     Raises ApiError.
     """
-    import httpx
-    from socksio import SOCKSError  # httpx does not wrap this error
-
     end = time.monotonic() + deadline_s
     request_headers = {**PLAIN_ONLY, "User-Agent": "chaos-console", **(headers or {})}
     try:
@@ -83,9 +83,6 @@ def _build_error(status: int, headers: Mapping[str, str], raw: bytes) -> ApiErro
 
 def parse_retry_after(text: str) -> float:
     """Parse a `Retry-After` header, which is a number or a date, into seconds. Returns 0 if it is invalid."""
-    from datetime import UTC, datetime
-    from email.utils import parsedate_to_datetime
-
     try:
         seconds = (
             float(text) if text[:1].isdecimal() else (parsedate_to_datetime(text) - datetime.now(UTC)).total_seconds()

@@ -1,7 +1,5 @@
 """Size limits for untrusted input, one per source."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.util.safe_output import MAX_DEPTH

@@ -1,7 +1,5 @@
 """Limits the event loop time spent on a stream, so that a flood of output cannot starve a revert."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

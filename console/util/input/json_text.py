@@ -1,7 +1,5 @@
 """Decoding of untrusted JSON: limited in size and depth, with finite numbers only."""
 
-from __future__ import annotations
-
 from codecs import BOM_UTF8
 from typing import Any
 

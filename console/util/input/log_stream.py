@@ -1,7 +1,5 @@
 """Streaming reads of logs of any size, either plain or gzip-compressed, in UTF-8, UTF-16 or UTF-32."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

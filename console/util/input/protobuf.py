@@ -1,7 +1,5 @@
 """Builds protobuf message classes from a compact schema, without generated code. Unlisted fields are skipped."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

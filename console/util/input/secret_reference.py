@@ -5,8 +5,6 @@ HashiCorp Vault secret, which is accessed with `VAULT_ADDR` and `VAULT_TOKEN`. E
 redaction. The functions in this module are blocking.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

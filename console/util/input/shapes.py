@@ -1,7 +1,5 @@
 """Accessors that coerce decoded data to the expected type, so that callers need no type checks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 Anything else, such as a binary file or a legacy code page, is rejected with `NOT_TEXT_MESSAGE`.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decoding of untrusted TOML, with the same limits as JSON."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Collection
 from enum import StrEnum
@@ -70,8 +68,6 @@ def decode_toml(content: bytes, cap: Cap) -> dict[str, Any]:
 
 def convert_tables[T](tables: dict[str, Any], kind: type[T]) -> T:
     """Convert TOML tables to a msgspec struct. Raises ValueError naming the invalid field and the closest match."""
-    import msgspec
-
     try:
         return msgspec.convert(tables, kind)
     except msgspec.ValidationError as error:

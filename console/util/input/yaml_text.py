@@ -4,10 +4,11 @@ Parser events are counted before any value is constructed. A few lines of aliase
 the C parser's recursion depth is limited only by its stack size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
+
+lazy import yaml
+lazy from yaml import events as kinds
 
 from .caps import MAX_DEPTH, Cap, ExcessError
 from .json_text import check_value
@@ -47,8 +48,6 @@ def decode_yaml_documents(text: str, cap: Cap, *, as_compose: bool = False) -> l
     Args:
         as_compose: Whether to interpret the text as Docker Compose does.
     """
-    import yaml
-
     cap.check_size(len(text))
     kind = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     documents: list[tuple[Any, Any]] = []
@@ -103,8 +102,6 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:
     """Raise ExcessError for too many items after alias expansion, excessive nesting, or a recursive structure."""
-    from yaml import events as kinds
-
     sizes: dict[str, int] = {}  # item count by anchor; 0 while the anchored node is still open
     begun: list[tuple[str | None, int]] = []
     total = 0

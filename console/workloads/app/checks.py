@@ -4,8 +4,6 @@ A process that is blocked on a dead FUSE or NFS mount survives SIGKILL. A check 
 processes have exited, even after its probe has timed out or the app has been restarted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 

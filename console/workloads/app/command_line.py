@@ -1,7 +1,5 @@
 """Fills placeholders in the user's commands, and detects shell syntax in commands that run without a shell."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping, Sequence

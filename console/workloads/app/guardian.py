@@ -9,8 +9,6 @@ USER is `UID:GID:GROUP,GROUP` or empty. MODE is `service` or `command`. A servic
 input stays open, and it may daemonize. Each check starts a guardian, so keep this module's imports small.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

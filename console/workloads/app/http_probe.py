@@ -1,7 +1,5 @@
 """Probes an app over HTTP. The method, body and headers follow curl's conventions."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Keeps a few timed-out probes open, to measure how long the app lets a request hang."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from functools import partial

@@ -1,7 +1,5 @@
 """Determines from an app's settings whether it uses the SQL endpoint or the PD endpoints."""
 
-from __future__ import annotations
-
 import os
 
 from console.model.application import SIMULATED_SCHEME, SimulatedKind

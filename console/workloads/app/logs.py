@@ -1,7 +1,5 @@
 """The evidence saved with a run: app output, probe outcomes and errors, and verify output. All of it is size-capped."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

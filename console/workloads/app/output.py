@@ -1,7 +1,5 @@
 """Captures a program's most recent output lines and any panic messages. All output is treated as untrusted."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from typing import Protocol

@@ -4,8 +4,6 @@ Probes are sent four times per second, or once per second while any probe is pen
 delay the others, and a hung application has at most ten pending probes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

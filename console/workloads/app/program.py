@@ -1,7 +1,5 @@
 """Runs a user's command without a shell or `sudo` privileges, and ensures that it does not outlive the console."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

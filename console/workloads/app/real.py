@@ -1,7 +1,5 @@
 """Starts a real application, if configured, and probes it with an HTTP request or a check command."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Sequence

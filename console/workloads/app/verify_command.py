@@ -1,7 +1,5 @@
 """Runs the `--verify` command once, and gives it a file that lists the outcome of every probe."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import tempfile

@@ -1,7 +1,5 @@
 """Configures, previews and starts the built-in workload's subprocess."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

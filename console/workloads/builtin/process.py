@@ -1,7 +1,5 @@
 """The built-in workload's subprocess: loads its records, sends requests, applies client faults, and cleans up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ therefore soon blocks all threads, and the stall appears as a gap in throughput.
 catch up afterward.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks a history for consistency. `check_history` is a pure function that returns a verdict with evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 

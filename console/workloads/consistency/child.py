@@ -1,7 +1,5 @@
 """The entry point for check and workload subprocesses: reads the config, opens the lab, and reports the state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ A separate process is used so that UI rendering and console crashes cannot distu
 first line of stdin, and writes its state to stdout once per second. When stdin closes, it removes its keys and exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Builds the preview of a consistency check: what it will write to the cluster, and whether that is allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.faults.lab import Lab

@@ -4,8 +4,6 @@ A target must lead a checked key. Only if PD allows no leader on any of the targ
 is, because no write waits for it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 

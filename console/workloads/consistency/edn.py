@@ -4,8 +4,6 @@ Keywords, symbols, characters and map keys become strings. Lists, vectors and se
 record becomes a plain map. Nothing is evaluated.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks a history file, and explains violations that come from a wrong model or a missing option."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import Any

@@ -1,7 +1,5 @@
 """Parses and validates histories in Jepsen's format, where each operation has an invocation and a completion."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import zlib

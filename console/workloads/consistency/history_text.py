@@ -1,7 +1,5 @@
 """Streams values from a history file in JSON or EDN. The file may be a single list or a sequence of values."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -1,7 +1,5 @@
 """Writes histories in Jepsen's format, where each operation has an invocation and a completion event."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Self
 

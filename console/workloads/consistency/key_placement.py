@@ -1,7 +1,5 @@
 """Plans where the regions of a check go: a leader on each store that can lead, and a voter on the other stores."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 

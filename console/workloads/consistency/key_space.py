@@ -1,7 +1,5 @@
 """Manages the keys of a check or workload: client connections, key ranges, leader placement and cleanup."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -11,8 +11,6 @@ harmless to transactional clients:
   column families, and only look up exact keys in the default one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -12,8 +12,6 @@ before the other, so the read is stale.
 If values repeat, the check falls back to the search in `search.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Many Jepsen workloads use the names `read`, `write` and `add` with different sem
 register or a set would report false violations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The consistency check's subprocess: journals its keys, records a history, does final reads, and cleans up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ No request is retried. Three clients share a key range and send at the same time
 unavailable range does not stall the other ranges.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

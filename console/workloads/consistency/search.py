@@ -9,8 +9,6 @@ several equal unknown writes is tried, and a state is skipped if it was already 
 writes. The inner loops use bit operations directly, because they run millions of times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple

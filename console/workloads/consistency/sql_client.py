@@ -7,8 +7,6 @@ Only schema changes verify the cluster. Every other statement names the run's un
 anywhere else. TiDB-only syntax is in `/*T! */` comments, which other MySQL servers ignore.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """Summarizes the operations of one tick as a row of cells for each client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.consistency import (

@@ -1,7 +1,5 @@
 """The `Violation` type, and functions that describe a violation in one sentence."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple

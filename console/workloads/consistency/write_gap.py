@@ -1,7 +1,5 @@
 """Measures how long one key range of the consistency check could not be written."""
 
-from __future__ import annotations
-
 
 class WriteGap:
     """Tracks outages from the first failed request to the last, with no committed write between them.

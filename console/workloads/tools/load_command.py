@@ -1,7 +1,5 @@
 """Parses the `--load` command line to identify the tool, find passwords and check for required flags."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import re

@@ -1,7 +1,5 @@
 """Monitors a load tool's output to detect when it starts reporting throughput and why it fails."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import deque

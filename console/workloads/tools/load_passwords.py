@@ -1,7 +1,5 @@
 """Finds the passwords in a load command by argument position, and redacts them from the command and its output."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from urllib.parse import unquote

@@ -8,8 +8,6 @@ prepared statement. The order of a request and a response within one tick of the
 Long waits that could be any of these are reported separately, as unclear.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the Linux kernel's TCP statistics. This is the information in `ss -ti`, and requires no privileges."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Hides the arguments of programs whose syntax is unknown, because any of them could be a password."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

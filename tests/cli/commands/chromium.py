@@ -1,7 +1,5 @@
 """Drives a page in headless Chromium by sending keystrokes over the DevTools protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """The command `cluster test`, as a real process against the simulator."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Test the options that `experiment run` shares with Chaos Toolkit's `chaos run`: variables, strategies, dry runs."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

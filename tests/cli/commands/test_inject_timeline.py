@@ -1,7 +1,5 @@
 """Test that `inject --watch` prints each timeline event once, however often it is refined."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from console.cli.commands import inject

@@ -1,7 +1,5 @@
 """Test that `status` and `incidents` give the same verdict and exit code when PD is the only source."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 `spof` lists single points of failure, and exits with 1 if there are any. The guard refuses faults that break quorum.
 """
 
-from __future__ import annotations
-
 import json
 import time
 import urllib.request

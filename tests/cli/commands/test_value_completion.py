@@ -1,7 +1,5 @@
 """Test that shell completion offers the values that each command accepts, without heavy imports."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

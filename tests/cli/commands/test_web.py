@@ -1,7 +1,5 @@
 """Test the console in a browser: only a token opens it, and closing the page reverts its fault."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Runs the console with its web server."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

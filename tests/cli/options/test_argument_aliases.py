@@ -1,7 +1,5 @@
 """Test that every option has help, and that common command-line mistakes are corrected or get a hint."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Test that every command receives each of its options as a typed parameter or struct field."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 

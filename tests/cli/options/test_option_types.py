@@ -1,7 +1,5 @@
 """Test that no command drops a value or takes `~` literally. New options are covered automatically."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ A scratch lab is a disposable cluster that manages its own names, paths, address
 and any that `--set KEY=VALUE` cannot express, such as quoted keys and arrays of tables. It lists both on stderr.
 """
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Callable
 from pathlib import Path

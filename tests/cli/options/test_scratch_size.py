@@ -1,7 +1,5 @@
 """Test that the size options reach the scratch lab (a disposable cluster) of every command that starts one."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.cli.main import run

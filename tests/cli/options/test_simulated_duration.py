@@ -1,7 +1,5 @@
 """Test that `inject` ends a simulated fault on time, or on its abort condition."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Test the size options for simulated clusters."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.cli.common import CommandError, read_simulated_size

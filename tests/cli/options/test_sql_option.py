@@ -1,7 +1,5 @@
 """`--sql` and `[sql] address`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

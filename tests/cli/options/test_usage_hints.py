@@ -1,7 +1,5 @@
 """Test that a mistake on the command line gets a hint that fixes it."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

@@ -1,7 +1,5 @@
 """Test that faults end on time while a real terminal is frozen or a real pipe is full."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

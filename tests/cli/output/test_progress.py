@@ -1,7 +1,5 @@
 """Test the progress line of slow commands."""
 
-from __future__ import annotations
-
 import io
 import sys
 import threading

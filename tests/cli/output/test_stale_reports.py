@@ -1,7 +1,5 @@
 """Test that a failed command never leaves the report of an earlier run, and that every JUnit suite is complete."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from xml.etree import ElementTree
 

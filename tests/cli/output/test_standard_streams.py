@@ -1,7 +1,5 @@
 """Test error messages and exit codes when stdout is full or closed, or the open file limit is reached."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Test that `inject --watch` measures each SQL app, or says that it did not."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

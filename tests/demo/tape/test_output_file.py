@@ -1,7 +1,5 @@
 """Test that the output path is checked before recording, so that unrelated files are never overwritten."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test which moments of a recording become frames of its asciicast."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.demo.tape.recording import _iterate_frames

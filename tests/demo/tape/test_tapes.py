@@ -1,7 +1,5 @@
 """Test that asciicasts are deterministic for a seed and reproduce the console's screen on playback."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Test on a real engine that a revert restores the container's own settings, and that no fault destroys them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Chaos Toolkit controls that log each hook call to the file named by the DIARY environment variable."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any

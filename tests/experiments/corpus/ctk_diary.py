@@ -1,7 +1,5 @@
 """Activities for the corpus experiments. They log their calls to the file named by the DIARY environment variable."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Builds and runs campaigns on a mock session."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path

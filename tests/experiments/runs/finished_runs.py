@@ -1,7 +1,5 @@
 """Builds finished runs."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import cast
 

@@ -4,8 +4,6 @@ tool    reads keys, and prints sysbench's reports
 PORT    serves HTTP: `/data` reads a key, `/static` does not, and a background job reads all the time
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

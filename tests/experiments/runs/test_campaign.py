@@ -4,8 +4,6 @@
 confirmed, unless `campaign_session.ends` overrides its result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Real load tools and apps beside simulated clusters, whose own go-ycsb keeps them busy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shlex

@@ -3,8 +3,6 @@
 `build_run` returns a run whose revert ended as "kill: PARTIAL", with the on-call contact "ann, 555-0100".
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test the generated CI script, and that a report reaches the outbox only if its mandatory gates pass."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

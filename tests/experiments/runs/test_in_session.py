@@ -1,7 +1,5 @@
 """Test experiments started from a session: mutual exclusion, permissions and progress in the UI."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Test that an experiment reports the revert of a fault that was only partly applied."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

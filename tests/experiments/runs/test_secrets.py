@@ -4,8 +4,6 @@ Secrets are all `secrets` values, plus `configuration` entries with names such a
 be redacted by searching for it, so the entire output of an activity that receives one is redacted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3

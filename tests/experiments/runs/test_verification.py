@@ -1,7 +1,5 @@
 """Test the verification after a run: each check passes on a healthy cluster and fails on a damaged one."""
 
-from __future__ import annotations
-
 import datetime
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Helpers for querying the advisor with sample UI views and an empty database."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 
 from console.extras.advisor.advisor import Advisor, Conversations

@@ -1,7 +1,5 @@
 """Test the output and exit codes of `ask` and `drill`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

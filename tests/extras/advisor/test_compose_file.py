@@ -1,7 +1,5 @@
 """Test that a review handles every Compose syntax and reports what it could not read."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.diagnosis import DiagnosisStatus

@@ -1,7 +1,5 @@
 """Test that a log summary covers the entire log, handles common formats, and sorts by severity."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Test searching the manual: ranking on a sample manual, and results for real questions."""
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

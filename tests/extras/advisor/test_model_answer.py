@@ -3,8 +3,6 @@
 The model receives facts labeled [S1], [S2] and so on. In its answer, a line that starts with ":" proposes a command.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -4,8 +4,6 @@ A mode is a TOML file that lists the sections of an answer and the facts for eac
 `ask_advisor` takes a cluster view (None if not connected), a question and a mode.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test parsing time periods from questions: durations, days, nights, weekdays and time away."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

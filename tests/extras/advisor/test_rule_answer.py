@@ -4,8 +4,6 @@ A view is a snapshot of the console's state. `fakes.build_view()` has three heal
 means that no cluster is connected. In an answer, manual excerpts start with "### ".
 """
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 from typing import Any

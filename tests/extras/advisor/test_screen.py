@@ -4,8 +4,6 @@ The mock session always answers "pause on tikv1 ... tikv1 has been paused ...", 
 `details tikv1`, then `inject pause tikv1 60`.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -4,8 +4,6 @@ The advisor explains five of the console's design trade-offs, with titles such a
 local". Each description ends with a count of "Breaches": cases where the console missed its goal.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast

@@ -3,8 +3,6 @@
 A topic is a type of question about the cluster or its history. A question without one goes to the manual.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.extras.advisor.example_index import (

@@ -4,8 +4,6 @@ A "world" is a simulated situation with questions about it. `asks` is a question
 that a correct answer matches. A score's `wrong` describes the answer's mistakes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.extras.advisor.prompts import load_modes

@@ -1,7 +1,5 @@
 """Test the failure modes screen: showing evidence for the selected mode, and rerunning it with Enter."""
 
-from __future__ import annotations
-
 from tests.ui.driving import open_app
 
 

@@ -3,8 +3,6 @@
 A trial tests the console against one failure mode of its catalog. "Defended" means that the console handled it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path
@@ -54,7 +52,7 @@ def test_losing_data_or_service_is_critical() -> None:
 @pytest.mark.parametrize(("critical", "code"), [(True, ExitCode.CHECK_FAILED), (False, ExitCode.OK)])
 def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatch, critical: bool, code: int) -> None:
     verdicts = [TrialVerdict("store-crash", critical, TrialOutcome.FAILED, "nothing was detected")]
-    monkeypatch.setattr(trial, "run_trials", lambda *_: verdicts)
+    monkeypatch.setattr("console.extras.assessment.commands.run_trials", lambda *_: verdicts)
     assert run(["catalogue", "run", "all"]) == code
     assert run(["catalogue", "run", "store-crash"]) == ExitCode.CHECK_FAILED  # A mode requested by name always counts.
 

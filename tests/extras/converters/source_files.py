@@ -1,7 +1,5 @@
 """Builds the files of other chaos tools and converts them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -5,8 +5,6 @@ experiment, which is empty if nothing could be converted. Its "differences" are 
 The target "random" is any store or PD member, and "random:ROLE" is one instance of that role.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Iterator

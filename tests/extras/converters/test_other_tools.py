@@ -5,8 +5,6 @@
 Converted rates are in kbit/s, and `direction` is 0 for inbound, 1 for outbound and 2 for both.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

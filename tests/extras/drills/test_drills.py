@@ -3,8 +3,6 @@
 A drill is a training exercise on a simulated cluster. The learner identifies a hidden fault, performs a task, or both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 The terminals share a directory: the drill publishes its state in sheet.json, and replies to asked-*.json files.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

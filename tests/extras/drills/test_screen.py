@@ -3,8 +3,6 @@
 `w` opens the screen. The sample drill in `fakes.build_drilling()` has 214s left and one revealed hint.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.view import DrillEntry

@@ -1,7 +1,5 @@
 """A mock of the local sentence classifier."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@
 every month" and "We have never tried restoring from a backup". `FakeClassifier` is a mock model named "fake".
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from importlib.util import find_spec

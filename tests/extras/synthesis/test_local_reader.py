@@ -5,8 +5,6 @@ score at least 0.9 in both directions. `FakeClassifier` defaults to a similarity
 `REWORDED_PAIR` contradicts itself about restoring backups, in words that the rules do not catch.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.extras.synthesis import local_reader

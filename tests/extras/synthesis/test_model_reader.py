@@ -1,7 +1,5 @@
 """Test finding contradictions with a model. Inputs are fenced in one request, and invented statements are dropped."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from typing import Any

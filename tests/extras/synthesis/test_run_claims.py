@@ -1,7 +1,5 @@
 """Test the contradictions between operator, rules, PD and report about a run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

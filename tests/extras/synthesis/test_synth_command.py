@@ -4,8 +4,6 @@
 Its last stage, `notarize`, seals the inputs and outputs with checksums.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

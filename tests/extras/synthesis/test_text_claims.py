@@ -1,7 +1,5 @@
 """Test the heuristics that detect contradictory statements."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.extras.synthesis.claim import split_statements

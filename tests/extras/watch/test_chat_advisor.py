@@ -1,7 +1,5 @@
 """Test that chat questions reach the session's advisor, and that its modes are available as commands."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from types import SimpleNamespace
 from typing import Any, cast

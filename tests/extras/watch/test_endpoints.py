@@ -1,7 +1,5 @@
 """Test that size, time and rate limits are enforced on incoming requests before the handler runs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that the config files of the `observability` Compose profile are valid and have no dangling references."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

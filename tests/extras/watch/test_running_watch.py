@@ -1,7 +1,5 @@
 """Test that `watch` can be canceled at any point, and that its alerts mention newly injected faults."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

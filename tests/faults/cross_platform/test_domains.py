@@ -3,8 +3,6 @@
 `shell` runs `chaos-console` commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterator

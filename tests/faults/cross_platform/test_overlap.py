@@ -1,7 +1,5 @@
 """Test background faults that overlap other faults, using a full session in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -5,8 +5,6 @@ A rolling restart evicts a store's leaders, checks that the restart is still saf
 `injector` injects and reverts faults without a session.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace

@@ -4,8 +4,6 @@
 faults without a session. `shell` runs `chaos-console` commands.
 """
 
-from __future__ import annotations
-
 import json
 import tomllib
 from collections.abc import Callable

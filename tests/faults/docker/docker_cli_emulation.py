@@ -3,8 +3,6 @@
 A test that uses an unsupported command or option is skipped with an explanation.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Callable

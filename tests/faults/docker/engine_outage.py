@@ -1,7 +1,5 @@
 """Puts the engine behind a proxy that a test can close."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import AsyncIterator

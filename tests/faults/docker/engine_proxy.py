@@ -1,7 +1,5 @@
 """A proxy for the engine socket that simulates engine outages and delays requests until the client gives up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A Docker cluster with settings of its own, and the three ways in which a fault on it ends."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 `injector` injects and reverts faults without a session.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@
 None, it emulates the CLI with the Docker SDK.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Test Podman's Docker-compatible API, which lacks a stable engine ID and safe container updates."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Test pulls and builds against a mock engine, with real credential helper programs that work, fail or hang."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Test the go-ycsb arguments that workload faults use for their second client."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.kind import InjectionSpec

@@ -1,7 +1,5 @@
 """Test that DOCKER_CLIENT_TIMEOUT governs the deadlines of a fault, and that a slow engine is spared repeated work."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Test a cluster that spans two Docker hosts, including an outage of one engine."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

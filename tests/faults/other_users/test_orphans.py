@@ -7,8 +7,6 @@ A helper is a container that holds a fault. `sweep` returns (orphan, removal err
 `live_ids` and helpers younger than `HELPER_GRACE_S`. A qdisc orphan carries no injection ID.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test two data directories on one lab. `injector` owns the faults, and `second` has a separate journal."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@
 use a simulated cluster (`world`), and first wait 3s because injection requires monitoring data.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

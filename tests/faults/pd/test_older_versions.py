@@ -1,7 +1,5 @@
 """Test against mocks of the responses of older LTS releases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -7,8 +7,6 @@ PD keeps a slow store's leaders evicted for `recovery-duration` after it recover
 recreating the scheduler, unless someone else has changed it. The result's `remains` then holds a warning.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import chain, repeat
 from typing import Any

@@ -4,8 +4,6 @@ By default, pd0 is the PD leader, tikv0 and tikv1 lead regions, and tikv2 leads 
 ticks of 1s. A PD failover takes 2 to 3 election intervals of 3s plus the 5s lease, or 11 to 14s.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.preview.expected_clients import predict_client_impact

@@ -3,8 +3,6 @@
 `has_impact` is whether an effect is expected, and `offer` holds the suggested parameters.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.preview.expected_effect import TargetUse, predict_effect

@@ -1,7 +1,5 @@
 """Test that a preview predicts only symptoms that can occur."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, InstanceStats

@@ -1,7 +1,5 @@
 """Test that a preview describes the symptoms of the target's role."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.preview.expected_symptoms import describe_symptoms

@@ -1,7 +1,5 @@
 """Crashes a console during a fault and waits for the revert."""
 
-from __future__ import annotations
-
 import json
 import signal
 from typing import Any

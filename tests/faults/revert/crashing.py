@@ -6,8 +6,6 @@ journaled) and `undone` (reverted but not yet journaled). ON is `watched` to sta
 or `alone` to run without one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,11 +4,8 @@ python -m tests.faults.revert.preload_probe ADDRESS                       # prin
 python -m tests.faults.revert.preload_probe ADDRESS DATABASE PROJECT LAB  # reverts once per input line, without files
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
-import re
 import sys
 from collections.abc import Iterator
 from importlib.util import resolve_name
@@ -18,20 +15,31 @@ from console.faults import watchdog
 from console.faults.platform import find_platform
 from console.util.own_process import PACKAGE_ROOT
 
-TYPE_CHECKING_BLOCK = re.compile(r"^if TYPE_CHECKING:\n(?: .*\n|\n)*", re.MULTILINE)
-INDENTED_IMPORT = re.compile(r"^ +((?:from \S+ )?import (?:\([^)]*\)|.*))", re.MULTILINE)
+
+def list_used_names(node: ast.AST) -> Iterator[str]:
+    """Yield the names that running code can evaluate, which excludes annotations and type aliases."""
+    if isinstance(node, ast.Name):
+        yield node.id
+    for field, value in () if isinstance(node, ast.TypeAlias) else ast.iter_fields(node):
+        for child in value if isinstance(value, list) else [value]:
+            if isinstance(child, ast.AST) and field not in ("annotation", "returns"):
+                yield from list_used_names(child)
 
 
 def list_lazy_imports(source: str, package: str) -> Iterator[str]:
-    for statement in INDENTED_IMPORT.findall(TYPE_CHECKING_BLOCK.sub("", source)):
-        (node,) = ast.parse(statement).body
+    tree = ast.parse(source)
+    used = set(list_used_names(tree))
+    for node in ast.walk(tree):
+        if not isinstance(node, ast.Import | ast.ImportFrom) or not (node.is_lazy or node.col_offset):
+            continue
+        names = [a.name for a in node.names if node.col_offset or (a.asname or a.name.partition(".")[0]) in used]
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
+            yield from names
+        elif names:
             parent = resolve_name("." * node.level + (node.module or ""), package)
             yield parent
             if parent in sys.modules:
-                yield from (f"{parent}.{a.name}" for a in node.names if not hasattr(sys.modules[parent], a.name))
+                yield from (f"{parent}.{name}" for name in names if name not in vars(sys.modules[parent]))
 
 
 def print_unloaded(address: str) -> None:

@@ -4,8 +4,6 @@
 faults without a session. `sessions()` starts a console.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

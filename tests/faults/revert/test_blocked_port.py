@@ -1,7 +1,5 @@
 """Test faults on a store whose status port a firewall blocks."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

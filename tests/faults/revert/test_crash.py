@@ -10,8 +10,6 @@ The `wait_until` calls are the assertions. They fail unless the journal shows ev
 matches its earlier snapshot.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

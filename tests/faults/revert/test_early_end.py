@@ -6,8 +6,6 @@ faults without a session.
 `find_early_end` returns why a fault has ended, or "" while it is active. An ended fault becomes due for cleanup.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

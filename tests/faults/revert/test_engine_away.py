@@ -5,8 +5,6 @@ The `relayed` fixture is an actor that reaches the engine through a proxy. `rela
 `lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

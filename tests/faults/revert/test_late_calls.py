@@ -6,8 +6,6 @@ faults without a session. `sessions()` starts a console. `shell` runs `chaos-con
 The journal state `watched` means that a fault is reverted, but is rechecked because a pending call may still apply it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

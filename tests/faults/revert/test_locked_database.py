@@ -4,8 +4,6 @@ The lock is held until the fault is gone, so an undo that waited for it would ne
 commands, and `sessions()` starts a console.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sqlite3

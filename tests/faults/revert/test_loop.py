@@ -1,7 +1,5 @@
 """Test the revert loop in virtual time, with a real journal and a mock platform whose link and target can fail."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import wraps

@@ -4,8 +4,6 @@
 faults without a session. `shell` runs `chaos-console` commands.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from typing import Any

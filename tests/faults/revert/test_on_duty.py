@@ -3,8 +3,6 @@
 `shell` runs `chaos-console` commands, and `sessions()` starts a console. `proxy.shut()` cuts the link to the engine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Test a fault that another host has journaled in a shared data directory. `injector` reverts without a session."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

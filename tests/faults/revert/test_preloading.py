@@ -1,7 +1,5 @@
 """Test that a watchdog needs no installed file once a fault is applied, so that `git pull` cannot break a revert."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 These tests use the simulator. Those of the same name in tests/engine and tests/platforms/processes use a real kernel.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

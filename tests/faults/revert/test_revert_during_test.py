@@ -1,7 +1,5 @@
 """`chaos-console revert` from another shell stops a test that has no active fault."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

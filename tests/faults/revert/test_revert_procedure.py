@@ -3,8 +3,6 @@
 By default, the undo and its verification succeed immediately. `test_reverting.py` covers real fault types.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 from types import SimpleNamespace

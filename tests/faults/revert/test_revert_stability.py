@@ -1,7 +1,5 @@
 """Test that a revert is verified only if its target stays healthy."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Test a running console whose checkout is updated, moved or deleted."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

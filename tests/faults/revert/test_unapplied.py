@@ -6,8 +6,6 @@ faults without a session.
 The journal state `intent` means that a fault is planned, and that the engine has not been called yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

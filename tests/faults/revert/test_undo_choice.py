@@ -1,7 +1,5 @@
 """Test the decision whether to undo a fault, for every state and trigger."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -3,8 +3,6 @@
 `lab_env` is a cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI. `sessions()` starts a console.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Test that a user's command is journaled like a fault, and that every revert path runs its undo exactly once."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

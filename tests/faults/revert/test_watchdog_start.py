@@ -4,8 +4,6 @@ The watchdog is a separate process that reverts faults if the console dies. It c
 in the database.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

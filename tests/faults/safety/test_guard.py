@@ -1,7 +1,5 @@
 """Test the safety guard: rule order, failing closed, blast radius and quorum."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

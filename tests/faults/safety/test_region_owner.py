@@ -1,7 +1,5 @@
 """A region that is a single point of failure is named by its table and placement rule."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.safety.single_points import SinglePointSearch

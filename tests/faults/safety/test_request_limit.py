@@ -1,7 +1,5 @@
 """Test that a request can narrow the blast radius of its console and never widen it."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

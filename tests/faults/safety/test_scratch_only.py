@@ -6,8 +6,6 @@ faults without a session.
 A scratch lab is a disposable cluster that the console created. Only there may a fault destroy data.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.kind import InjectionSpec

@@ -3,8 +3,6 @@
 `lab_env` is a test cluster (3 PD, 3 TiKV, go-ycsb) that tests inspect with the Docker CLI.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

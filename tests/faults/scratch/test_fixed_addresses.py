@@ -4,8 +4,6 @@ A scratch lab is a disposable cluster. Its servers get static IPs from the lower
 and .5 onward for the stores. If that is impossible, they advertise their names.
 """
 
-from __future__ import annotations
-
 import contextlib
 from types import SimpleNamespace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The HAProxy health check setting of a scratch lab."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

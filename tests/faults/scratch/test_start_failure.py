@@ -3,8 +3,6 @@
 In order of preference, it is a panic or FATAL entry, an error printed outside the log, or the last ERROR entry.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.scratch.start_failure import explain_end

@@ -1,7 +1,5 @@
 """Builds observation streams for a small healthy cluster, which detector tests modify as needed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks in every detector test that detectors report only the symptoms they declare."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds exact SQL rates, without samples."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from console.model.sql.sql_evidence import SqlRates

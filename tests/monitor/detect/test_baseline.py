@@ -1,7 +1,5 @@
 """Test anomaly detection against a baseline: noise tolerance, detection delay, scale invariance and recovery."""
 
-from __future__ import annotations
-
 import math
 from random import Random
 

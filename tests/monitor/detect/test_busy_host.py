@@ -5,8 +5,6 @@
 Probes run every 0.25s, and clients do 1,000 ops/s at 900us. The host counts as busy above 50% CPU `pressure`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from random import Random
 

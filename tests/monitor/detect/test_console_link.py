@@ -1,7 +1,5 @@
 """Test that a bad link between the console and a healthy cluster is not blamed on a server."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.reads import READER, ROUND_KIND

@@ -6,8 +6,6 @@ the stream, pd0 is the PD leader, and each store has 4 region leaders and sends 
 hides the engine data that would reveal which fault was injected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from importlib import import_module
 

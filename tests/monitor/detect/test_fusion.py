@@ -4,8 +4,6 @@ A fact is a symptom that the platform or PD reports directly. Among the others, 
 intermittent timeouts, FAR a high network RTT, and FALLEN reduced client throughput. An exit's `value` is its exit code.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

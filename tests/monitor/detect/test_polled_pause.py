@@ -1,7 +1,5 @@
 """Test the start time of a pause that a host reports late, as over a slow SSH link."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.observation import Observation

@@ -1,7 +1,5 @@
 """Test diagnosing latency and packet loss when the probes end at a local proxy."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 

@@ -4,8 +4,6 @@
 `stream.broken[source, endpoint]` overrides that response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ TiKV's status port is single-threaded, and a scrape takes seconds on a busy host
 timeouts are tolerated for 9s, or for 60s if the store still uses CPU or sends heartbeats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that the incident for a slow shutdown starts at the stop request."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.observation import Observation

@@ -1,7 +1,5 @@
 """Test that an outage never becomes the baseline of SQL traffic."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the SQL baseline, the exact limits of the rules, and the times and values that the detectors report."""
 
-from __future__ import annotations
-
 import math
 from unittest.mock import Mock, call
 

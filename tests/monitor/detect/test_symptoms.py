@@ -1,7 +1,5 @@
 """Test that the table of symptoms and the table of detectors agree."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.incident import DetectionSource, Finding

@@ -1,7 +1,5 @@
 """Test the commands that a diagnosis suggests for container engines and Kubernetes."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.observation import PLATFORM, Observation

@@ -1,7 +1,5 @@
 """Test that an inferred cause is stated with confidence only once the conditions in its signature hold."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Probe, Store

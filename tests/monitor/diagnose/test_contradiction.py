@@ -1,7 +1,5 @@
 """Test which explanations contradict each other, and that the console can run the test that decides between them."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """Test the diagnoses of the faults that destroy data, in the simulator."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.correct_diagnosis import is_correct_diagnosis

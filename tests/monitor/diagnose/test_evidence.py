@@ -3,8 +3,6 @@
 A clue is a fact that the diagnosis rules weigh. Findings last from `INCIDENT_START` to `NOW` unless `cleared`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Probe, Store, Workload

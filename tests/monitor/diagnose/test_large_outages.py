@@ -1,7 +1,5 @@
 """Test that a second failure is named with the first, using recordings of real three-host clusters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that a cause which begins like another is not named until the evidence tells them apart."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, Store

@@ -1,7 +1,5 @@
 """Test that missing or late evidence never makes a healthy cluster look faulty."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from random import Random

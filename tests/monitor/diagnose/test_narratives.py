@@ -4,8 +4,6 @@ Review changes to that file by reading them aloud. To regenerate it, run
 `make test ARGS='tests/monitor/diagnose/test_narratives.py --snapshot-update'`.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from functools import cache

@@ -1,7 +1,5 @@
 """Test that a network fault is diagnosed only from TCP statistics, on published ports as with `--pd`."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

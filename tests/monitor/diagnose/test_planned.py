@@ -1,7 +1,5 @@
 """Test that a container which Compose recreated, with other settings or another image, does not count as stopped."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.model.observation import DOCKER, Observation

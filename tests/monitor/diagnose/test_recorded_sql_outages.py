@@ -1,7 +1,5 @@
 """Replay SQL outages and harmless changes from a real TiDB. They are the evidence for the detection thresholds."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

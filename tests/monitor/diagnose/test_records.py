@@ -4,8 +4,6 @@ A source is a source of observations. Data-plane mode (`blind`) hides the engine
 networks and statistics. `reveal` adds the injected fault and a score. See docs/reference/recording-format.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -5,8 +5,6 @@ entry in `stream.broken[source, endpoint]` overrides that response. See docs/int
 ops/s, and each store has 4 leaders. With `blind`, the engine reports only starts and exits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

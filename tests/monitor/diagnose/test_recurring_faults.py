@@ -1,7 +1,5 @@
 """Test that a diagnosis is right at every moment of a fault, and not only at its end."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.diagnosis import Diagnosis

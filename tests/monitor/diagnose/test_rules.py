@@ -4,8 +4,6 @@ A fault's signature scores its prior, plus a weight for each clue present, minus
 signal is available. `Stream` yields observations of a healthy cluster, and `stream.broken` overrides responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

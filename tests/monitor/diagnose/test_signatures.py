@@ -3,8 +3,6 @@
 A signature assigns weights to the clues for one fault. Faults that are only ever reported directly have no weights.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

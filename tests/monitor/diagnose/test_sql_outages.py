@@ -1,7 +1,5 @@
 """Test the detection and diagnosis of SQL outages that the console did not inject."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test which diagnosis is shown when a suspected incident overlaps a confirmed one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

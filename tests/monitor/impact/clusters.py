@@ -1,7 +1,5 @@
 """Helpers that build clusters from client samples and measure their client impact."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

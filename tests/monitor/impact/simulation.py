@@ -1,7 +1,5 @@
 """Runs a simulated client, and renders its operations as the output of each workload source."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from itertools import groupby

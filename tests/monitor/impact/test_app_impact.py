@@ -1,7 +1,5 @@
 """Test each SQL app's impact during a fault. A drop counts only if the app was trying."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

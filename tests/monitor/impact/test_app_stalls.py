@@ -1,7 +1,5 @@
 """Test that a SQL app's stall contains no successes, and none of its pauses between jobs."""
 
-from __future__ import annotations
-
 import json
 import math
 from bisect import bisect_right

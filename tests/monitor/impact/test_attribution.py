@@ -4,8 +4,6 @@
 A fault with `is_exact` has a known injection time. Without it, the start is an estimate.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.client_impact import ClientImpact

@@ -1,7 +1,5 @@
 """The baseline over many faults, with the random arrivals of a rate-limited sysbench."""
 
-from __future__ import annotations
-
 import csv
 import random
 from itertools import groupby

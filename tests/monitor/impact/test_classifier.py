@@ -10,8 +10,6 @@
 - Less than 1.5s of missed work is noise.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -3,8 +3,6 @@
 A phase is a list of TiDB's metrics for each second. The app has a pool of four connections.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -4,8 +4,6 @@ One simulation is rendered as the output of go-ycsb, sysbench, go-tpc and TiDB m
 client log, and `READER` is the channel for read probes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.reads import READER

@@ -1,7 +1,5 @@
 """The downtime and the error codes of a load tool, from its output to the client impact."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Test that the record of a running session counts every sample once, however long the session or an outage lasts."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

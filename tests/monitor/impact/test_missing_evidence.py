@@ -1,7 +1,5 @@
 """Test that dropped or delayed observations never improve client impact or a verdict, and never invent a stall."""
 
-from __future__ import annotations
-
 import math
 from functools import cache, reduce
 from pathlib import Path

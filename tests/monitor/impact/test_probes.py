@@ -4,8 +4,6 @@
 `{}` is a healthy round, which samples 9 regions and reads in 2ms. `build_stall` includes both `first` and `last`.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

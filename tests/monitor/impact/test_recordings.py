@@ -3,8 +3,6 @@
 Each recording in `records` has a CSV file with the client's own per-second counts, which the console never saw.
 """
 
-from __future__ import annotations
-
 import csv
 from itertools import groupby
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test that the dashboard and `cluster test` agree on when clients have recovered."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.application import Period

@@ -4,8 +4,6 @@ The console probes reads and TSO once per second (a round). `blocked_s` is the T
 stall. `summarize` reports the impact of a fault from `began` to `ended`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 

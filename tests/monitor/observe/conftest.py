@@ -1,7 +1,5 @@
 """Provides certificates for testing TLS connections to clusters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

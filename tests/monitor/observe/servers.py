@@ -1,7 +1,5 @@
 """Small servers that respond to probes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Test reading the load generator's log: read failures and log floods."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Test that polls align to shared ticks, and the conversion to Unix time."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -3,8 +3,6 @@
 `pki` is a directory with a test CA, a client certificate, and a server certificate for 127.0.0.1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Test the probes that bypass published ports: requests to a process's own address, and idle connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

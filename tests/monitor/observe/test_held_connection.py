@@ -1,7 +1,5 @@
 """Test when probes reuse a connection, as counted by the server, with and without TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Test the host load metrics, including systems that report only some of them."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test that large responses are streamed, and polled less often."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from itertools import pairwise

@@ -7,8 +7,6 @@ The rates are FULL (a recent change), STEADY (a known failure), CALM (healthy) a
 BACKOFF applies while most processes are slow. `poll_rate` is for cluster-wide polls, and `get_rate` for probes.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Test how often large lists are polled from PD."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -4,8 +4,6 @@ The outcome is a `Reach`: UNREACHABLE (SYN lost), REFUSED (no listener or no suc
 out), RESET (closed early), ERROR (HTTP error), OK, or UNKNOWN if it says nothing about the server's health.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ Each 1s round reads one region per store. A read that is rejected or unanswered 
 If it outlasts its round, the next round reads all regions to count the affected ones.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from console.model.clients.reads import MAX_SAMPLED_REGIONS, ReadRound

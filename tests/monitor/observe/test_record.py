@@ -4,8 +4,6 @@ A recording is JSON Lines: an optional header with the format version in `flight
 `steady.jsonl.gz` is a sample recording whose first half has more than 50 observations.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """Test region polling and state with real PD responses and simulated clusters."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

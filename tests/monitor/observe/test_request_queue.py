@@ -1,7 +1,5 @@
 """Test that polls run sequentially while responses are fast, and that a slow poll blocks no others."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

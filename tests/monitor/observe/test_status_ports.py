@@ -1,7 +1,5 @@
 """Test that stores are probed at their PD-listed addresses when no engine provides their ports."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.model.component import Role

@@ -1,7 +1,5 @@
 """Test that a store probe reports its interval when it slows down."""
 
-from __future__ import annotations
-
 from console.model.observation import Observation
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.pace import LEARNING_ANSWERS, PERIODS, Pace, Poll

@@ -1,7 +1,5 @@
 """Test polling a very large cluster: stores are probed round-robin, and one PD member at a time lists them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Test the tasks that sources and sessions run, and their health reports."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Test parsing TiKV metrics: required series are summed, and invalid values are dropped."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

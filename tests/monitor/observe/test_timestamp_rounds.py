@@ -4,8 +4,6 @@ Each round asks the member that issued the last timestamp. All members are asked
 through a round without a timestamp. The first round of a test asks all members, and finds the leader pd0.
 """
 
-from __future__ import annotations
-
 from console.monitor.observe.read_probes.timestamp_rounds import (
     UNMEASURED_PERIOD_ROUNDS,
     TimestampAnswer,

@@ -1,7 +1,5 @@
 """Test `fold`, which applies one observation to the cluster state, and `fold_all`, which applies a sequence."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ A store is named after the container at its address, or else after its host. If 
 used, and then `store-ID`. `fold_all` builds the cluster state from observations of (time, source, kind, data).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Test computing rates from store metrics."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.monitor.state import fold

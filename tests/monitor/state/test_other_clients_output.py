@@ -1,7 +1,5 @@
 """Test parsing output from sysbench, go-tpc and old go-ycsb versions, and counting unrecognized lines."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Workload

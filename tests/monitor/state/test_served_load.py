@@ -1,7 +1,5 @@
 """Test deriving the workload from store counters when no client output is available."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster

@@ -1,7 +1,5 @@
 """Test discovery and health of TiDB, TiFlash, TiCDC and TiProxy, and workload metrics from TiDB counters."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Test API version negotiation with real engine responses, and every call on a matrix of simulated engines."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the bundled Compose file and helper script under the conditions of users' machines."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

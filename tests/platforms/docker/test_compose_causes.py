@@ -1,7 +1,5 @@
 """Test which line of Compose's output is reported as the cause of its failure."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.platforms.docker.engine.compose import _describe_cause

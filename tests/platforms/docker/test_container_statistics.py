@@ -1,7 +1,5 @@
 """Test the counters that are read from an engine's statistics."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.platforms.docker.source import reduce_stats

@@ -3,8 +3,6 @@
 `lab_env` is a simulated Docker cluster with one container for each of the seven `SERVICES`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Test that `down` removes only a lab that `up` started."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

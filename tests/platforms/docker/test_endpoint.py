@@ -1,7 +1,5 @@
 """Test that the console chooses the same engine as the docker CLI, with its certificates."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test an engine over SSH, using a private local sshd and the Docker CLI's `dial-stdio`."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import shutil

@@ -3,8 +3,6 @@
 `pki` is a directory with a test CA and certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

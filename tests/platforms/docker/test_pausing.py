@@ -1,7 +1,5 @@
 """Test that a pause is retried if runc times out on a busy host, but not after other errors."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint

@@ -1,7 +1,5 @@
 """Test attributing the pings of two origins, pd0 and pd1, to single servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.platforms.docker.ping_links import LIVE_S, PingLinks

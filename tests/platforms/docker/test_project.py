@@ -1,7 +1,5 @@
 """Test which containers belong to a project, and their names: scaled, unlabelled and mapped ones."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the readiness steps that `up` waits for before a lab can accept faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Store, StoreMetrics

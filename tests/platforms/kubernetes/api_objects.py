@@ -1,7 +1,5 @@
 """Inspects the objects on the mock API server."""
 
-from __future__ import annotations
-
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 

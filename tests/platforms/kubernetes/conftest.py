@@ -1,7 +1,5 @@
 """Fixtures for a simulated cluster behind a simulated Kubernetes API, with KUBECONFIG pointing to it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 

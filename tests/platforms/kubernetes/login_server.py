@@ -1,7 +1,5 @@
 """A TLS server that records client credentials, with helpers to create kubeconfigs, exec plugins and proxies for it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 Pod IP addresses are fake. The API server sends all pod requests through a loopback proxy to the simulator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

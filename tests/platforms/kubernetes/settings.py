@@ -1,7 +1,5 @@
 """Builds the settings for a Kubernetes cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.settings import Settings, TlsSettings

@@ -3,8 +3,6 @@
 `server` is the simulator, and `server.call` runs a function in its thread.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.fault import InjectionRequest, Outcome, Refusal

@@ -1,7 +1,5 @@
 """Test that disk faults reach the Raft log, that `loss` honors its direction, and that previews say what is missed."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock, Mock

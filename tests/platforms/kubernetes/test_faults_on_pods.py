@@ -5,8 +5,6 @@ server, with the pods in the namespace `tidb`. `count_objects` counts its Chaos 
 `cc-INJECTION_ID`.
 """
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

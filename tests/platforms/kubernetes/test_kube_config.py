@@ -1,7 +1,5 @@
 """Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field."""
 
-from __future__ import annotations
-
 import os
 import time
 from itertools import count

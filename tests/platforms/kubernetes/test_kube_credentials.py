@@ -4,8 +4,6 @@ The `login_server` fixture is a mock API server that records the credentials of 
 returns a kubeconfig user whose exec plugin runs a script, and `format_answer` builds one that prints an ExecCredential.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Test that Chaos Mesh fault descriptions do not describe Docker behavior."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ The `login_server` fixture is a mock API server. If its `token` is set, it rejec
 Its `count_runs()` counts runs of the credential plugin, and `format_answer` builds the script of such a plugin.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -3,8 +3,6 @@
 `server` is the simulator, with the stores tikv0 to tikv2 in the namespace `tidb`. `kube` is its Kubernetes API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -3,8 +3,6 @@
 `kube` is the simulated Kubernetes API server. Its pods are all in one TidbCluster until a test changes their labels.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that PD commands do not use the console's own bridge, which the user's shell cannot."""
 
-from __future__ import annotations
-
 from console.session.live import Session
 from console.tikv.pd_curl import format_pd_curl
 

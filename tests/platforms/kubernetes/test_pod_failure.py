@@ -3,8 +3,6 @@
 Each signal is a Chaos Mesh object: `pod-failure` makes the kubelet send SIGTERM, and `container-kill` sends SIGKILL.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 from unittest.mock import AsyncMock

@@ -3,8 +3,6 @@
 `kube` is the simulated Kubernetes API server. Its `proxy_blocks` are the pods and ports that the proxy cannot reach.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

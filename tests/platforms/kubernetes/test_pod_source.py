@@ -4,8 +4,6 @@
 server, and `session` monitors it. pd0 and tikv0 run on node1 in zone-a, pd1 and tikv1 on node2 in zone-b, and so on.
 """
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

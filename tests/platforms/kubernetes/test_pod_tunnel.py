@@ -5,8 +5,6 @@ server. `pki` is a directory with a test CA and certificates, which `build_setti
 A probe's reach is UNKNOWN if the request never got to the pod, such as while the tunnel is opening.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

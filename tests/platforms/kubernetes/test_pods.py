@@ -1,7 +1,5 @@
 """Test parsing a pod's role, resource limits and failure reason."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

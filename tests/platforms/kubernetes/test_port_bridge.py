@@ -6,8 +6,6 @@ if the request never got to the pod.
 server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

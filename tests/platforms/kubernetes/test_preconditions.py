@@ -4,8 +4,6 @@
 server. A check's `ok` is False for a failure and None for a warning. The RBAC check is named "rights".
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Test that a fault is refused if Kubernetes would not bring the pod back with its data."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -4,8 +4,6 @@ Only kube-apiserver and etcd are real. A simulator provides the pods and Chaos M
 and `api_server.admin` has full access.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@
 server.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test finding the pod that loses packets from the kernel's TCP counters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Fixtures for one mock PD member and three mock stores. When run as root, they use a private network namespace."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import getpass

@@ -1,7 +1,5 @@
 """Mock binaries for a scratch lab, and helpers that inspect a lab that runs them."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Plans faults on a host with several servers."""
 
-from __future__ import annotations
-
 import json
 import uuid
 

@@ -5,8 +5,6 @@ sshd. `wait_for_name` asserts that the console diagnoses the given fault on the 
 Each `*_PANIC` is a sample panic log, and the matching `*_WORDS` is its message and source line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -4,8 +4,6 @@
 The fault is active while strace is attached.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

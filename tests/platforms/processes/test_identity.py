@@ -4,8 +4,6 @@ The `servers` fixture runs mock processes for pd0 and tikv0 to tikv2. `start()` 
 `update_pd()` makes the mock PD report the fixture's current `id`, `pd_name`, `states` and `advertised` addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

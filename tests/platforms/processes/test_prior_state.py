@@ -3,8 +3,6 @@
 The kernel's cgroup v1 and nftables are real. cgroup v2 and systemd are represented by files and a mock `systemctl`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

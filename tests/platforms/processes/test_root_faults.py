@@ -5,8 +5,6 @@ refusal reason, and `wait_for_name` waits for a diagnosis. Each test has its own
 Network faults move a process into a new cgroup to match its packets, so a revert must also restore its cgroup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -4,8 +4,6 @@ A scratch lab is a disposable cluster that the console creates, here in a per-te
 that destroys data rebuilds the lab. `inject` and `revert` assert success, and `refuse` returns the refusal reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Test changing the proxy settings of a running scratch lab, with real HAProxy in front of mock TiDB servers."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Test commands that exit without reading their script, on both event loops."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -4,8 +4,6 @@ Root must not access files on a user's behalf that the user could not. `plan_fau
 Planning a fault returns its revert plan, or raises if the fault could not be reverted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

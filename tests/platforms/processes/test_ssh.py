@@ -1,7 +1,5 @@
 """Test SSH logins against a real loopback sshd: user settings, noisy shell startup files and failure messages."""
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

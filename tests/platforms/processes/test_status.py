@@ -1,7 +1,5 @@
 """Test `status --tiup` on a mock deployment behind a real sshd."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

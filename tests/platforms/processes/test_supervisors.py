@@ -4,8 +4,6 @@
 `plan_fault` targets tikv0, and raises if the fault could not be reverted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -5,8 +5,6 @@
 `inject` and `revert` assert success, `refuse` returns the refusal reason, and `wait_for_name` waits for a diagnosis.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

@@ -1,7 +1,5 @@
 """Test that child processes get their user and settings without Python code between `fork` and `exec`."""
 
-from __future__ import annotations
-
 import os
 import resource
 import sys

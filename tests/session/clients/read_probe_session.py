@@ -1,7 +1,5 @@
 """Runs a session with read probes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

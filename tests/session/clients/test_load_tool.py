@@ -1,7 +1,5 @@
 """The supervisor of `--load`, with real processes on the simulated cluster. sysbench runs against MariaDB."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -3,8 +3,6 @@
 In each round, the console reads from the stores and requests a timestamp (TSO) from PD. The simulator has 3 stores.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

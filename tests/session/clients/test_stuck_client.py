@@ -3,8 +3,6 @@
 A client is stuck if it stays below 20% of its throughput from before the fault.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import ClientErrorBurst, Cluster, Probe, Store, Workload

@@ -5,8 +5,6 @@ injection journal (`refresh`) on its first tick, on every fifth, and after an ex
 resources that no active injection uses, and returns each one with its removal error, or "" if it was removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -5,8 +5,6 @@ Reverting a whole lab also disarms it, which blocks injections until it is armed
 state directory and config file.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path

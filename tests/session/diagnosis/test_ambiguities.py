@@ -4,8 +4,6 @@ A test is due once the same two hypotheses have competed for `MIN_AMBIGUITY_S` (
 is empty if only a person can run it. Data-plane mode (`blind`) must diagnose without querying Docker.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.diagnosis import Ambiguity, Diagnosis

@@ -1,7 +1,5 @@
 """Test the order in which incidents are diagnosed, and when a streaming diagnosis may be interrupted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

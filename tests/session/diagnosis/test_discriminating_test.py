@@ -1,7 +1,5 @@
 """Test that the deciding test between two hypotheses is read-only and always returns one line."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that model requests need consent, share one budget, and are audited."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -4,8 +4,6 @@ By default, the fault is a pause of tikv1 at 5s. Some fault types are correctly 
 symptoms, which `find_answer_word` returns: corrupt packets are dropped, so they show as loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 Each test writes to `session.other_journal` as the other process would. `session.actor.refresh()` polls the journal.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass

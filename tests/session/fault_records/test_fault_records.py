@@ -6,8 +6,6 @@ Its `first_token` is when a model began to answer, and it is `running` while the
 A finding with `fault=` is a cause that Docker or PD reported, as opposed to a symptom.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.client_impact import ClientImpact

@@ -1,7 +1,5 @@
 """Test the audit log and KPI readers that the UI uses."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test that rotation keeps the parts of a recording that hold evidence."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

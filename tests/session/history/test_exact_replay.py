@@ -1,7 +1,5 @@
 """Test that replaying a recording reproduces the session's incidents and diagnoses exactly."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from functools import partial

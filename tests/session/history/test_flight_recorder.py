@@ -1,7 +1,5 @@
 """Test that session recordings are private, and that recording failures do not affect the session."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test that a postmortem draft is saved in the data directory, never via a symlink, and linked from its ticket."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 By default, recordings are kept for 30 days. `keep` counts the recording that is about to start, so `keep=2` leaves one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Test that repository events reach every console and incident evidence, but are hidden during drills."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -7,8 +7,6 @@ It is critical, and has two findings: "refuses connections" from the probe, and 
 Unix time is session time plus `WALL_OFFSET`, so 110s is 1970-01-01 02:48:30 UTC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Test that a session shows critical alerts that `watch` failed to deliver."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 `build_cluster()` is a healthy cluster with PD response times. An empty `Cluster()` means that nothing was observed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast

@@ -1,7 +1,5 @@
 """Test replay playback: errors, long recordings and gaps."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

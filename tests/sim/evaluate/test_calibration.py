@@ -3,8 +3,6 @@
 `Platt` maps p to sigmoid(slope * logit(p) + intercept), so slope 1 and intercept 0 change nothing.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

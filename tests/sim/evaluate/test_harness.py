@@ -4,8 +4,6 @@ A flight is one simulated run of a case. A control is a case that must raise no 
 cannot see Docker's commands. `*_top1` says whether the top hypothesis has the correct fault type, component or both.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

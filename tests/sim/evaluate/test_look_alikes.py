@@ -1,7 +1,5 @@
 """Test the diagnosis of faults that resemble other faults or are visible only in PD."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.vocabulary import FaultType

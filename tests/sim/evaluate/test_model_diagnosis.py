@@ -3,8 +3,6 @@
 A flight is one simulated run. `SimServer` also serves a mock model, which takes its answer from the prompt.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Both watch the same simulator: `SimObserver` reads its state directly, and a real session polls it over sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Test recording scores: the `expected.toml` format, the scoring rules and the recordings in tests/."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

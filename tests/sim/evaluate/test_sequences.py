@@ -3,8 +3,6 @@
 Docker or PD reports an explicit fault, whereas a gray one must be inferred from its symptoms.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Test the score for causes that were stated with confidence on the way to the last diagnosis."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.monitor.observe.record import read_record

@@ -3,8 +3,6 @@
 The observer reads a simulated cluster (3 PD members, 3 stores, go-ycsb) directly, and emits what real sources would.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@
 In `list_actions`, the number after "kill" is the signal, and the one after "die" is the exit code.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.sim.physics.engine.calls import parse_signal

@@ -3,8 +3,6 @@
 `advance` takes an absolute time, and runs all events that are due by then.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -6,8 +6,6 @@ LOST (packets dropped), NO_NETWORK (no interface) or NO_NAME (DNS failure).
 out). A published port differs from the container's direct address, because Docker's proxy accepts the connection first.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.sim.physics.network.fabric import ConnectionState

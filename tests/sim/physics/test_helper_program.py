@@ -6,8 +6,6 @@ The faults are: `drop DIRECTION IPS`, `dns`, `loss DIRECTION PERCENT`, `rate KBI
 `marks` lists the IDs of all applied faults, and `sweep` reverts them. A helper mounts its target's volume at /fill.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@
 A member's `leader` is the one that it believes in, and `serving_leader` is the one that actually serves requests.
 """
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

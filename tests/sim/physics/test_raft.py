@@ -4,8 +4,6 @@
 All times are simulated seconds. `world.raft.leaders` counts the leaders per store ID.
 """
 
-from __future__ import annotations
-
 from console.sim.physics.network.netns import Rule
 from tests.sim.worlds import advance, finish_call, get_store_state, list_op_counts, simulate_world
 

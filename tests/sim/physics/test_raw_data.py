@@ -1,7 +1,5 @@
 """Test simulated RawKV data: rejected writes, indeterminate outcomes and stale followers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ A store's memory grows from 140 MiB toward 500 MiB, and its limit is 1 GiB. Its 
 whether the 5 GiB reserve is still free, and is AlmostFull if not.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.sim.physics.kernel.event_queue import SimOperation

@@ -1,7 +1,5 @@
 """Test how long the simulated PD keeps a slow store's leaders evicted."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from console.sim.physics.pd.stores import SlowStoreHold

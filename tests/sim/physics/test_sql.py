@@ -1,7 +1,5 @@
 """Test the simulated SQL layer: the load balancer, timestamps, row locks and the status port."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -5,8 +5,6 @@
 leader. `list_op_counts` returns the operations in each simulated second, and `measure_ops` their mean.
 """
 
-from __future__ import annotations
-
 import re
 import statistics
 from random import Random

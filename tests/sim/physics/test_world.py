@@ -1,7 +1,5 @@
 """Test that the simulator is deterministic, and works at several sizes. `promises/` checks it under random faults."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ Hypothesis's stateful testing is not used, because its steps cannot overlap in t
 runs. Removing one step at a time needs about ten.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

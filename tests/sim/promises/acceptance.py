@@ -1,7 +1,5 @@
 """After the last step, tests whether the healed lab accepts faults again, before any `revert` has cleaned it up."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

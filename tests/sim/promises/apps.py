@@ -1,7 +1,5 @@
 """The apps that can share a cluster, and the outages and harmless events that affect only one of them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 Nothing here is imported from the console, so that a wrong rule cannot agree with itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 

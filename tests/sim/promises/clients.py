@@ -1,7 +1,5 @@
 """The clients: the users' own SQL traffic, and the console's probes and test clients, which have no sockets here."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

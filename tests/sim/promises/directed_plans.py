@@ -1,7 +1,5 @@
 """Generates plans that aim at one guarantee each, because random plans rarely exercise those."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random

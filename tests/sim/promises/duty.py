@@ -3,8 +3,6 @@
 Only a step can excuse the console. A watchdog that exits on its own excuses nothing, or giving up would be allowed.
 """
 
-from __future__ import annotations
-
 import math
 
 from .history import History, Request, RevertRequest, Span, WatchdogLoss

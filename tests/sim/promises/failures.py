@@ -1,7 +1,5 @@
 """Failures that nobody injected. Each coroutine runs the step of the same name."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reads what the header, the chart, the timer and the diagnoses of a dashboard say about failures and client impact."""
 
-from __future__ import annotations
-
 import re
 
 from console.model.health.cluster_level import Level

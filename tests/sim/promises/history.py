@@ -1,7 +1,5 @@
 """The record of one simulation: the simulator's ground truth, and what the console told its users. It is plain data."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import NamedTuple

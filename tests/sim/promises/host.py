@@ -3,8 +3,6 @@
 `Host.install` replaces clocks and process functions for good, so a simulation needs an OS process of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """The checkers for the promises about client impact. Like the others, they import nothing from the console."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Checks of the simulator itself. Its ground truth is worthless if they fail."""
 
-from __future__ import annotations
-
 from console.sim.physics.world import World
 from tests.sim.worlds import get_store_states, list_op_counts
 

@@ -4,8 +4,6 @@ Process and PD faults are the production code. The other faults change the simul
 real platform.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

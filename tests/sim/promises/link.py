@@ -1,7 +1,5 @@
 """The network link between one user's machine and the lab."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

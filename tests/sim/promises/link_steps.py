@@ -1,7 +1,5 @@
 """Steps that disturb a user's link."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 

@@ -1,7 +1,5 @@
 """Adds a mishap to some plans: a link or a process that fails during an injection or a revert, for up to hours."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from random import Random

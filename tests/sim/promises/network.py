@@ -1,7 +1,5 @@
 """In-memory TCP connections from the users' processes to the simulated servers, for the real observer and PD client."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

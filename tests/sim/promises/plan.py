@@ -1,7 +1,5 @@
 """Turns a seed into a cluster, its clients and users, and a list of timed steps. A plan is plain data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from random import Random

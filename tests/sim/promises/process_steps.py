@@ -1,7 +1,5 @@
 """Steps that kill, suspend or slow down a user's processes."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import closing

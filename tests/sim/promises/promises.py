@@ -1,7 +1,5 @@
 """The guarantees and measurements in `docs/safety.md`, with their checkers and the limits that fail a search."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator

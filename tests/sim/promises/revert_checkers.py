@@ -3,8 +3,6 @@
 Like those in `checkers.py`, they import nothing from the console.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs one plan, and returns its history. This changes the process for good, so `run_plans` forks for each."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

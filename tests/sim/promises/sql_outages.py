@@ -1,7 +1,5 @@
 """Outages of the shop in which no server fails. They apply to the statements and logins of `AppClients`."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.sim.physics.sql import layer

@@ -1,7 +1,5 @@
 """Show each checker a history that keeps its promise, and one that breaks it. `make simulate` runs the real search."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Plant a false PASS in the console, and check that the default seeds find it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

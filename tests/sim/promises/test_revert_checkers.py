@@ -1,7 +1,5 @@
 """Show each revert checker a history that keeps its promise, and one that breaks it."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

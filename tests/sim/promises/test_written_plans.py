@@ -1,7 +1,5 @@
 """Run each written plan against the console. A simulation changes its process for good, so each gets a new one."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Reads the ground truth from the simulated cluster into the history, after every change."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What users do: run commands, and keep a dashboard open."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import json

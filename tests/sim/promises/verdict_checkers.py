@@ -1,7 +1,5 @@
 """Checkers for the verdicts of `cluster test`. Each yields `KEPT` only for a case in which it could have failed."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 No measurement code is shared with the console.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

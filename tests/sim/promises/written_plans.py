@@ -3,8 +3,6 @@
 `python -m tests.sim.promises.written_plans [NAME]...` runs them, and prints their violations.
 """
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from dataclasses import replace

@@ -4,8 +4,6 @@ A scenario file describes one of 40 failure modes: how the simulator causes it (
 (`signature`), and the correct diagnosis (`answer`). It is `not_checkable` if a simulated run cannot score it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 `sim` serves Engine API 1.41 with the Compose project tikvlab, whose network is tikvlab_chaos.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@
 logs a few lines every simulated second. Killing a container emits three events: kill, die and a network disconnect.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

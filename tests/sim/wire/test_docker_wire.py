@@ -4,8 +4,6 @@
 Expected status codes, messages and key orders are those of a real Docker engine.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -6,8 +6,6 @@ direct address, because Docker's proxy accepts the connection first.
 `call_engine` runs a Docker command, where "cut" is `network disconnect` and "join" is `network connect`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -3,8 +3,6 @@
 The SDK is imported where it is used. It takes seconds to load, and every process that collects tests would load it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

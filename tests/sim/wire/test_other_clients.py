@@ -1,7 +1,5 @@
 """Test that a store's own counters include the requests of foreign clients."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.monitor.observe.tikv_metrics import reduce_metrics

@@ -4,8 +4,6 @@ The simulated cluster has 12 regions and runs at 10x speed. tikv0, tikv1 and tik
 `sim.call` runs a function on the cluster model, and `call_engine` runs a Docker operation such as `kill`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -3,8 +3,6 @@
 `sim` is a running simulator with three stores under load. `sim.call` runs a function on its cluster model.
 """
 
-from __future__ import annotations
-
 import re
 
 import httpx

@@ -1,7 +1,5 @@
 """Runs an application test on the simulator."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.demo.tape.virtual_session import open_virtual_session

@@ -4,8 +4,6 @@
 `add_application` merges the command line (`ApplicationArgs`) into the config file's [app] table.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

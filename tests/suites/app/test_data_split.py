@@ -4,8 +4,6 @@ Boundaries are the quantiles of a key sample, for TARGET_REGIONS (9) regions. Th
 groups of 8 zero-padded bytes, each followed by 255 minus the padding length.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from pathlib import Path
 

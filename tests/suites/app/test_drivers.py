@@ -1,7 +1,5 @@
 """Test the format of the driver fixes. `tests/real/test_driver_timeouts.py` tests their effect."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.suites.app.drivers import DRIVER_FIXES, READ_TIMEOUT_S, fit_timeouts

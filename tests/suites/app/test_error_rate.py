@@ -3,8 +3,6 @@
 If an app never recovers, it is restarted as a control experiment, and `trial.control` describes the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

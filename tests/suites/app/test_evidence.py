@@ -1,7 +1,5 @@
 """Test that an app passes only if its probe uses the cluster, and that each failed request is counted."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test that an app is named as its owner would name it."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -4,8 +4,6 @@ sim:healthy times out and retries. sim:stuck waits for the PD leader without a t
 per fault, with times in seconds since its injection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -8,8 +8,6 @@ Locks left by a failure also make SQL unavailable, for up to 24s after a TiDB fa
 That requires sustained lock waits, clearly above their rate before the fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from random import Random
 

@@ -8,8 +8,6 @@ The app has SURVIVED if it recovers within 10s of the cluster. Otherwise it is L
 NEVER does. NOT_JUDGED is inconclusive, and has the exit code NOT_RUN.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container
 from random import Random

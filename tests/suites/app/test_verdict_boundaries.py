@@ -3,8 +3,6 @@
 The fault is active from 20s to 70s, the trial ends at 110s, and the app may recover up to 10s after the cluster.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -3,8 +3,6 @@
 This user-supplied command checks the app's data, once before the first fault and again after each recovery.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Builds the evidence of a scenario from synthetic client samples. By default, everything else has passed."""
 
-from __future__ import annotations
-
 from console.model.application import Period
 from console.model.checks import CheckStatus
 from console.model.load_tool import LoadToolState, ToolPhase

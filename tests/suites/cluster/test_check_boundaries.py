@@ -1,7 +1,5 @@
 """Test each check of `cluster test` on both sides of its limits. The RTO is 30s, and all other evidence is healthy."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

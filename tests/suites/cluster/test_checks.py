@@ -6,8 +6,6 @@ the time of the revert. `judge` applies a 30s RTO; all other checks pass unless 
 The default scenario kills tidb0. The *rejoin* is the time after the revert, and the *tool* is the load generator.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from xml.etree.ElementTree import fromstring
 

@@ -1,7 +1,5 @@
 """Test that an unsteady baseline or an overloaded host is reported, and excuses only a slowdown."""
 
-from __future__ import annotations
-
 import asyncio
 from statistics import median
 from unittest.mock import Mock

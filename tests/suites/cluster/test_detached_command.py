@@ -1,7 +1,5 @@
 """Test that the command of `--during` is out of the terminal's reach, and that its logs are bounded."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

@@ -3,8 +3,6 @@
 If the tool exited for its own reasons, `ended_by` is set, because the request might have hung for longer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

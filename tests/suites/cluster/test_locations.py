@@ -4,8 +4,6 @@ A step "run X" takes X down. "FAIL X" is decided without running, because X hold
 "INCONCLUSIVE X" would disconnect the test itself. In both cases, the plan adds a location that can be lost.
 """
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Test `cluster test --during COMMAND`, which measures a user's maintenance command instead of injecting a fault."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

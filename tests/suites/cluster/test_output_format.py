@@ -1,7 +1,5 @@
 """The released JSON keys and JUnit structure of `cluster test`."""
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import fromstring
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the wording of a scenario's result row."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.suites.cluster.rows import _collect_figures

@@ -1,7 +1,5 @@
 """`cluster test` on a simulated cluster in virtual time: one passing case, and a broken case for each check."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

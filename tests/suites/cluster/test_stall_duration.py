@@ -1,7 +1,5 @@
 """Test that a stall has one duration, and that a bound on it is never below the client's own gap."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

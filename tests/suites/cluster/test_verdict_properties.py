@@ -1,7 +1,5 @@
 """Seeded properties: making a run worse, or removing evidence from it, never turns another verdict into PASS."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -3,8 +3,6 @@
 The command compares two sides: the candidate (`--set`), which runs first, and the baseline. Each run gets a new lab.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

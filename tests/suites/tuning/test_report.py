@@ -1,7 +1,5 @@
 """Test the verdict of `experiment tune`: only a real and safe improvement gets a config snippet."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 See docs/internals/test-methods.md.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from random import Random

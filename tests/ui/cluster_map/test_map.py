@@ -6,8 +6,6 @@ Each box has four links: one to PD, one to the clients, and two to its neighbors
 follower, and ? without a leader. A simulated cluster has 3 stores by default, and each store leads 4 regions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Test the command prompt: parsing, completion and error messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.ui.commands import Command, Problem, find_common_start, parse_command, suggest_completions

@@ -5,8 +5,6 @@ Its previews always describe a `docker kill` that keeps quorum and expires after
 The f key opens the fault picker, with kill selected. Enter opens the preview, and enter again injects the fault.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.faults.safety.guard import MAX_DURATION_S, MIN_DURATION_S

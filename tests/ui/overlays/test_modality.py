@@ -1,7 +1,5 @@
 """Test that a dialog keeps the keyboard until it closes."""
 
-from __future__ import annotations
-
 import pytest
 from textual import events
 

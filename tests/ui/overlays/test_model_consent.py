@@ -1,7 +1,5 @@
 """Test that the dashboard asks once before it uses the model."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.session.diagnosis.model_gate import ModelGate

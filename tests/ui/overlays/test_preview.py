@@ -1,7 +1,5 @@
 """Test that the preview of every fault fits the smallest screen, with its client impact and parameter descriptions."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the Apps pane: its rows, their order, what it says about the rest, and why apps are not measured."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

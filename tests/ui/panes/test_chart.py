@@ -4,8 +4,6 @@ One column is one second, so `[3_000.0] * 50 + [0.0] * 20` is 50s at 3,000 ops/s
 In the chart, ▒ shades a stall, ░ shades a slowdown, and ▀ is a band on the time axis.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that switching the workload changes neither the chart's past nor a fault's recorded impact."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -4,8 +4,6 @@ A cell is a (glyph, style) pair. A level is a row number, counted upward from th
 is drawn as a shaded area, or as a band on the time axis. Styles named "chip-*" have a colored background.
 """
 
-from __future__ import annotations
-
 from random import Random
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """Test that the dashboard shows only the keys, rows and labels that apply."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

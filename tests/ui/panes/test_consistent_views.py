@@ -5,8 +5,6 @@ In the steps of a simulated run, a string is a command, and a number is the seco
 `check_times` and `check_summary` assert that the timeline, timer, chart, diagnosis and summary give the same times.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import random

@@ -1,7 +1,5 @@
 """Test that the header, the chart, the diagnosis and the timer show what clients experience now."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

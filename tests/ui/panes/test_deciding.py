@@ -1,7 +1,5 @@
 """Test that conflicting hypotheses show their deciding test, and that `enter` runs it."""
 
-from __future__ import annotations
-
 from console.model.incidents.diagnosis import Ambiguity
 from console.model.view import View
 from console.util.structs import replace

@@ -1,7 +1,5 @@
 """Test that the dashboard and the demo layout cut no headline, and that each large number says what it measures."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

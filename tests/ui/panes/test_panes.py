@@ -14,8 +14,6 @@ In a fault record, `lanes` has each source's detection time, and `pd_sees` is wh
 The keys 1 to 5 focus the topology, throughput, faults, detection and diagnosis panes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """Test the timer where it is only as tall as its digits, as at 100x30."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.impact_summary import ImpactSummary

@@ -1,7 +1,5 @@
 """Test how the SQL endpoint and a diagnosis that names a layer are shown."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.clients.impact_summary import ImpactSummary

@@ -4,8 +4,6 @@ In the steps of a simulated run, a string is a command, and a number is the seco
 `play` lets the cluster settle for 12s, runs the steps, and returns one view per second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from itertools import groupby

@@ -4,8 +4,6 @@
 Each of the three zones has two stores and a PD member. With `blind`, detection ignores most platform events.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.monitor.impact.cluster_status import build_cluster_status

@@ -3,8 +3,6 @@
 The summary has a title in row 0, and a row per fault from row 3: its duration, time to detect and client impact.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import xml.etree.ElementTree as ET

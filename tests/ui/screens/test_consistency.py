@@ -5,8 +5,6 @@ kill of tikv1. It has 4,812 checked operations, 7 writes with unknown outcomes, 
 client 5 writes 44 at 291.9s, and client 3 still reads 41 at 294.4s.
 """
 
-from __future__ import annotations
-
 from console.model.consistency import CheckRequest, CheckTick
 from console.model.fault import Refusal
 from console.ui.screens.consistency import ConsistencyScreen, draw_lanes

@@ -4,8 +4,6 @@ The e key opens the screen. It lists domain-n-1 (one store is killed), which is 
 The "#course" pane describes the selected experiment or its run.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.util.structs import replace

@@ -1,7 +1,5 @@
 """Test the audit log and KPI screens."""
 
-from __future__ import annotations
-
 from console.ui.widgets.chart import draw_sparkline
 from tests.ui.driving import open_app
 

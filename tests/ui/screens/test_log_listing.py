@@ -4,8 +4,6 @@ On the dashboard, enter opens a component's log. There, v starts a selection at 
 The arrow keys extend it, g and G move its end to the first and last line, and c copies it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

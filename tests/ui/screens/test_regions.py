@@ -4,8 +4,6 @@ In `fakes.build_electing()`, tikv1 is down, and each of the regions 1000 to 1007
 The r key opens the screen.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.view import Chapter, ChapterFocus

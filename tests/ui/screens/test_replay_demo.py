@@ -3,8 +3,6 @@
 The fake replay is at 310s of 420s, and plays at 2x speed. The fake demo waits in chapter 4 of 7, "Detection".
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -5,8 +5,6 @@ The fake session has five runs. For any of them, it returns the same report (a f
 recommendations) and the same comparison (recovery 6.1s slower, detection 1s faster, tikv2 also affected).
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.ui import screen_data

@@ -6,8 +6,6 @@ incident on pd0 has ended. Every component's log has "line 0" to "line 79".
 `play` simulates its steps (commands, or seconds to wait), and returns one view per second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -4,8 +4,6 @@ For any query, the fake session returns four results, starting with ticket T1, a
 The report's run began on 2025-11-20 at 10:00. The full text of each result is "all of NAME".
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.ui import fakes

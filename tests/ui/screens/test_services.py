@@ -1,7 +1,5 @@
 """Test the external services screen."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.util.formatting import format_duration

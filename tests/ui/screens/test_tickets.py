@@ -5,8 +5,6 @@ T3 belongs to incident inc-3, and T2 is on hold. T1 has an earlier note, and nam
 The i key opens the screen, G selects the last row, and n adds a note.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.ticket import TicketAct

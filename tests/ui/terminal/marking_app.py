@@ -3,8 +3,6 @@
 F12 returns to an idle dashboard and writes `<mark N>` as the terminal title, where N counts from 1.
 """
 
-from __future__ import annotations
-
 import sys
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Runs the demo app on a pty to test signals, hangups and terminal state after exit."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Test that shortcuts work with any keyboard layout, while text inputs get what was typed."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.ui.terminal.keyboard_layout import AmbiguousKey, LayoutParser

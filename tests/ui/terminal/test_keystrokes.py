@@ -1,7 +1,5 @@
 """Test keystroke parsing: kill switch detection, bracketed paste and passthrough of other input."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

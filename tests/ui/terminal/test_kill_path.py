@@ -4,8 +4,6 @@
 It starts the fallback if either call raises, or does not return within `timeout_s`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -5,8 +5,6 @@ Closing the session is what reverts its faults. `--inject` and `--state detected
 `--fail-on CALL` makes that call raise a RuntimeError with an API key in its message.
 """
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

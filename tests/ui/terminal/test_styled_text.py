@@ -3,8 +3,6 @@
 A line is a sequence of (text, style) spans. Sizes are in terminal cells.
 """
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

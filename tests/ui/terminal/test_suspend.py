@@ -1,7 +1,5 @@
 """Test ctrl+z on a real pty: the shell returns, even if another program started the console, and `fg` continues."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

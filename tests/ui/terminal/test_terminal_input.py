@@ -3,8 +3,6 @@
 `Terminal` runs the UI on a fake session. `--inject` starts it with one fault, and `--calls` logs the session's calls.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

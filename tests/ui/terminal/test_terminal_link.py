@@ -1,7 +1,5 @@
 """Test that a slow terminal does not block the console, and catches up to the latest frame."""
 
-from __future__ import annotations
-
 import os
 import time
 

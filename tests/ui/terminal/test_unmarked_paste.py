@@ -1,7 +1,5 @@
 """Test that text pasted without markers changes nothing, while keys that a person presses still do."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

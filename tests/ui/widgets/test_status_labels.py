@@ -5,8 +5,6 @@ The sample states include "injected" (1s after a store kill), "explained" (22s a
 "stuck" (its revert failed) and "blind" (Docker has been failing for 14s, and PD for 9s, but probes still work).
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict

@@ -1,7 +1,5 @@
 """A mock server that sends a fixed response to every request, optionally followed by an endless stream."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Test parsing untrusted JSON. Valid values are unchanged, and anything else raises a one-line error."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.util.input.caps import Cap, ExcessError

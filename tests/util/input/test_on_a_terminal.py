@@ -3,8 +3,6 @@
 The console must keep running, use bounded memory, and never pass escape sequences from PD to the terminal.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

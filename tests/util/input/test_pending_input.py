@@ -1,7 +1,5 @@
 """Test that text sent before a y/N prompt cannot answer it."""
 
-from __future__ import annotations
-
 import os
 import pty
 

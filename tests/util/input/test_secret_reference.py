@@ -1,7 +1,5 @@
 """Test resolving secret references from environment variables, files and Vault."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

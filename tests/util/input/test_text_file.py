@@ -1,7 +1,5 @@
 """Test decoding text files in common encodings, and the errors for unsupported files."""
 
-from __future__ import annotations
-
 import codecs
 import gzip
 from pathlib import Path

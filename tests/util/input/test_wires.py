@@ -4,8 +4,6 @@
 ENDLESS_JSON is a response that opens a JSON array. `Engine` is the Docker Engine API client.
 """
 
-from __future__ import annotations
-
 import gzip
 import itertools
 from collections.abc import Iterator

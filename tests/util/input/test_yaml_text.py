@@ -1,7 +1,5 @@
 """Test parsing untrusted YAML. Alias bombs, cycles and deep nesting are rejected without being expanded."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.util.input.caps import EXPERIMENT_FILE, ExcessError

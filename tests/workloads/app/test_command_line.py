@@ -1,7 +1,5 @@
 """Test placeholders in commands, and the detection of shell syntax."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.workloads.app.command_line import fill_placeholders, find_program_mistake, find_shell_mistake

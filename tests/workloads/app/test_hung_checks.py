@@ -1,7 +1,5 @@
 """Test checks that survive SIGKILL. The cgroup v1 freezer blocks them as a dead FUSE mount would."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

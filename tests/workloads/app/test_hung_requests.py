@@ -1,7 +1,5 @@
 """Test that a limited number of timed-out probes stay open, and that they are closed when monitoring ends."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

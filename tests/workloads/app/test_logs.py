@@ -1,7 +1,5 @@
 """Test probe IDs, and the logs that are saved with a run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from console.model.application import ProbeOutcome, ProbeResult

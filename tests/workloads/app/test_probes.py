@@ -3,8 +3,6 @@
 `LocalHttp` returns the given responses in order, and records the requests in `asked`. CLOSE drops the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Each program runs under a guardian process, which kills all its descendants when the program or the console exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Prepares a simulated lab for the built-in workload."""
 
-from __future__ import annotations
-
 from console.sim.physics.world import World
 
 

@@ -4,8 +4,6 @@ The workload is the component `load`. It writes RECORDS keys that contain ".user
 `is_raw` declares the cluster RawKV-only, which permits those writes. `world.raw.committed` is the cluster's data.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable

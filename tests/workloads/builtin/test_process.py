@@ -3,8 +3,6 @@
 `count_keys` counts the keys in the simulated cluster. `list_journal` lists the processes whose keys still need cleanup.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

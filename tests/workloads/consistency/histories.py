@@ -1,7 +1,5 @@
 """Generators for valid and corrupted register histories, and two reference checkers independent of ours."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Builds a lab with SQL servers."""
 
-from __future__ import annotations
-
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock
 from console.session.simulation.world_lab import WorldLab
 from console.sim.physics.kernel.kernel import ClusterSpec

@@ -1,7 +1,5 @@
 """Runs faults on the simulator while a history is recorded."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

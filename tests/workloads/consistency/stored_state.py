@@ -1,7 +1,5 @@
 """Reads what a consistency check left in the cluster and in its journal."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from pathlib import Path

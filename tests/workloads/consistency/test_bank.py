@@ -1,7 +1,5 @@
 """The bank finds lost transfers, which leave its total unchanged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

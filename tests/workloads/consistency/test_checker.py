@@ -1,7 +1,5 @@
 """Test the checker against known verdicts and two reference checkers, plus its evidence and search budget."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

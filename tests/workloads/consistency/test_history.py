@@ -3,8 +3,6 @@
 Events are written as (process, type, function, value) rows. An operation has an invocation and a completion event.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from functools import partial

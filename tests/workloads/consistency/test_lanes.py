@@ -1,7 +1,5 @@
 """Test the consistency check's activity lanes, which the dashboard draws below the chart."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

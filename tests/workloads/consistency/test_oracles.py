@@ -4,8 +4,6 @@ An oracle checks one cluster invariant alongside the linearizability check: equa
 (SETTLED), increasing timestamps, or fresh follower reads. A planted bug is a deliberate defect in the simulator.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The data check moves its regions only where PD allows, and counts a voter as coverage only where no leader can be."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

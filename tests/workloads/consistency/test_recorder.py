@@ -4,8 +4,6 @@ The check splits off one key range per store and has each store lead one, so tha
 A planted bug is a deliberate defect in the simulator (`World`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

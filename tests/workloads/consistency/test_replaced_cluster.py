@@ -3,8 +3,6 @@
 `world.raw.committed` is the simulated cluster's data. The table `check_keys` lists the runs whose keys need cleanup.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 It reports a violation if, after a fault, there are more learners than before or the resolved timestamp is stalled.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Consent for a check through SQL, and the bank model. `test_sql_client.py` tests the client itself."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

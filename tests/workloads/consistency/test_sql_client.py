@@ -5,8 +5,6 @@ The `lab` fixture is the simulated cluster, and `server` is the MariaDB server t
 The client accepts a server as part of the cluster only if its SERVER_ID is also registered with PD.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

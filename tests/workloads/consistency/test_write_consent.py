@@ -5,8 +5,6 @@ The consistency check writes encoded RawKV keys, or uses SQL if there is a TiDB 
 data loss, are written by go-ycsb in the workload's own mode, and are unencoded in raw mode.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Test that only failed or waiting requests count as a write outage."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.workloads.consistency.write_gap import WriteGap

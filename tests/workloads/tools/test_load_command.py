@@ -1,7 +1,5 @@
 """The command line of `--load`."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -5,8 +5,6 @@ process's connections has waited for a response. It remembers when it first saw 
 instead of sleeping. Long timelines use a mock kernel.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Test that the arguments of unknown load programs are not stored."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.workloads.tools.load_command import LoadCommand

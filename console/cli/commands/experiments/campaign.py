@@ -1,11 +1,9 @@
 """The `experiment campaign` commands, which validate, run, list, show, resume and report on campaigns."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -56,12 +54,16 @@ from console.storage.campaigns import StoredItem
 from console.util.formatting import format_quantity, format_utc
 from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
+lazy from console.experiments.runs.campaign import (
+    CampaignError,
+    CampaignListener,
+    CampaignRunner,
+    restore_experiment,
+    store_campaign,
+)
+lazy from console.session.live import Session
 
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
-
-if TYPE_CHECKING:
-    from console.experiments.runs.campaign import CampaignListener
-    from console.session.live import Session
 
 
 def carry_out_campaign(
@@ -83,8 +85,6 @@ def carry_out_campaign(
 async def _run_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> CampaignRecord:
-    from console.experiments.runs.campaign import CampaignError, CampaignRunner, store_campaign
-
     session = await start_session(options)
     try:
         harness = require_harness(session, options.home)
@@ -125,8 +125,6 @@ async def _run_campaign(
 
 
 def _build_listener(session: Session, quiet: bool) -> CampaignListener:
-    from console.experiments.runs.campaign import CampaignListener
-
     if quiet:
         return CampaignListener()
 
@@ -323,8 +321,6 @@ def resume_campaign(
 
 
 def _ask_about_remaining_runs(record: CampaignRecord) -> str:
-    from console.experiments.runs.campaign import CampaignError, restore_experiment
-
     try:
         remaining = [restore_experiment(item) for item in record.latest if item.state is not ItemState.DONE]
     except CampaignError as error:

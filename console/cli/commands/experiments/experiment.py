@@ -1,7 +1,5 @@
 """The `experiment` commands, which validate, list, run and report on experiments."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 from pathlib import Path
@@ -60,6 +58,7 @@ from console.storage.checklists import find_checklist
 from console.storage.runs import StoredRun, find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
 from .campaign import campaign
 from .experiment_authoring import import_experiment, print_brief, write_draft
@@ -316,8 +315,6 @@ async def _execute_runs(
         quiet: Print no steps or results.
         earlier_runs: Runs of the same series from other sessions.
     """
-    from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
-
     session = await start_session(options)
     finished_runs: list[Run] = []
     latest_state: RunState | None = None

@@ -1,7 +1,5 @@
 """The `experiment brief`, `new` and `import` commands, which convert experiments to and from other formats."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The `experiment compare` command, which compares experiment runs, or saved cluster tests and app tests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds and loads experiment and campaign files for commands, and prompts for approval of risky experiments."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence

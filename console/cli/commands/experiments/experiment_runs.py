@@ -1,7 +1,5 @@
 """The `experiment runs` command, which lists all runs and saved tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

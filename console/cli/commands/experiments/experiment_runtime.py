@@ -1,7 +1,5 @@
 """The `chaos run` options that `experiment run` and `experiment validate` also accept."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping, Sequence
@@ -10,6 +8,7 @@ from typing import Any
 
 import click
 from msgspec import Struct
+lazy from chaoslib import convert_vars
 
 from console.cli.common import CommandError, Seconds
 from console.cli.options.option_groups import Callback, add_options, group_options
@@ -93,8 +92,6 @@ def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:
 
 def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str, Any]:
     """Merge variables as `chaos run` does. The files are read here, because chaoslib skips those it cannot parse."""
-    from chaoslib import convert_vars
-
     configuration: dict[str, Any] = {}
     secrets: dict[str, Any] = {}
     for file in files:

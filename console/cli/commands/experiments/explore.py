@@ -1,11 +1,8 @@
 """The `experiment explore` command, which injects random faults under the consistency check."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import to_builtins
@@ -40,11 +37,10 @@ from console.storage import StorageError
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.experiments.runs.exploration import Exploration, ExplorationPlan, ExplorationResult
+lazy from console.experiments.runs.harness import RunHarness
 
 from .campaign import load_named_campaign
-
-if TYPE_CHECKING:
-    from console.experiments.runs.exploration import ExplorationPlan, ExplorationResult
 
 NO_ORACLE = "none"
 # Faults that move leaders or regions, or delay messages. None of them fills a disk or changes data.
@@ -108,8 +104,6 @@ def explore(
       chaos-console experiment explore --for 10m --seed 7
       chaos-console experiment explore --fault kill --fault pause --out found.yaml
     """
-    from console.experiments.runs.exploration import ExplorationPlan
-
     if out is not None and not _can_create_file(out):
         raise CommandError(f"--out {out}: must be a new file in an existing directory", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
@@ -179,9 +173,6 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
 
 async def _run_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
     """Run the exploration in a new session. Raises CommandError."""
-    from console.experiments.runs.exploration import Exploration
-    from console.experiments.runs.harness import RunHarness
-
     async with run_session(options, "exploration finished") as session:
 
         def print_step(what: str, detail: str) -> None:

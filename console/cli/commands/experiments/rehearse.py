@@ -1,8 +1,6 @@
 """The `experiment rehearse` command, which tests an experiment's reverts before a real run depends on them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -32,12 +30,10 @@ from console.model.results.run_values import RunEvent
 from console.session.options import Options
 from console.storage import StorageError
 from console.util.safe_output import clean_line
+lazy from console.suites.progress import ProgressEvent
+lazy from console.suites.rehearsal import Rehearsal, RehearsedStep, choose_exit_code
 
 from .experiment_files import ask_for_approval, load_experiment
-
-if TYPE_CHECKING:
-    from console.suites.progress import ProgressEvent
-    from console.suites.rehearsal import RehearsedStep
 
 
 @click.command(cls=ClusterCommand)
@@ -79,8 +75,6 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
 
 
 async def _rehearse_and_print(options: Options, experiment: Experiment, hold: float, dry: bool, as_json: bool) -> int:
-    from console.suites.rehearsal import Rehearsal
-
     def print_step(event: ProgressEvent) -> None:
         if event.step and not as_json:
             label = RunEvent.find_label(event.step)
@@ -103,8 +97,6 @@ async def _rehearse_and_print(options: Options, experiment: Experiment, hold: fl
 
 def _print_steps(steps: list[RehearsedStep], *, as_json: bool) -> ExitCode:
     """Print the steps, and return their exit code."""
-    from console.suites.rehearsal import choose_exit_code
-
     code = choose_exit_code(steps)
     if code is ExitCode.ROLLBACK:
         set_exit_code(code)

@@ -1,14 +1,11 @@
 """The `experiment tune` command, which compares two sets of settings by repeating an experiment in scratch labs."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
@@ -43,11 +40,13 @@ from console.suites.tuning.document import add_comparison
 from console.suites.tuning.verdict import MAX_UNCLEAR_RUNS
 from console.util.safe_output import clean_line
 from console.util.structs import replace
+lazy from console.cli.output.live_checklist import LiveChecklist, store_checklist
+lazy from console.experiments.runs.harness import RunHarness
+lazy from console.suites.checklist import create_checklist
+lazy from console.suites.runner import TrialError
+lazy from console.suites.tuning.tuner import LabOpener, Tuner
 
 from .experiment_files import ask_for_approval, load_experiment
-
-if TYPE_CHECKING:
-    from console.experiments.runs.harness import RunHarness
 
 MAX_RUNS = 20
 _REPEAT_HELP = f"Runs per side (default {MIN_RUNS}). An unclear result adds runs, up to {MAX_UNCLEAR_RUNS}."
@@ -92,11 +91,6 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
 
 
 def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
-    from console.cli.output.live_checklist import LiveChecklist, store_checklist
-    from console.suites.checklist import create_checklist
-    from console.suites.runner import TrialError
-    from console.suites.tuning.tuner import LabOpener, Tuner
-
     experiment = load_experiment(name, with_library_checks=True)
     results.title = f"Tuning: {experiment.title}"
     if not any(step.injects for step in experiment.method):

@@ -1,7 +1,5 @@
 """Rule-based file checks: one module per file type, reporting issues and fixes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from string.templatelib import Template

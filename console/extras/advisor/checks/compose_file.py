@@ -3,8 +3,6 @@
 Unknown fields, and values that are defined outside the file, cannot be checked and are reported as `UNREAD`.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping

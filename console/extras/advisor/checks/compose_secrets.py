@@ -1,7 +1,5 @@
 """Finds plaintext secrets in a Compose file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

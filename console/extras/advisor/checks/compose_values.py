@@ -1,7 +1,5 @@
 """Reads the values in a Compose file: variables, booleans and `NAME=value` lists."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks a unified diff for risky additions and missing tests, and suggests experiments that cover the change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from string.templatelib import Template

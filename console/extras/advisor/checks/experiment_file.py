@@ -1,7 +1,5 @@
 """Checks an experiment file for validity, a falsifiable hypothesis and a safe blast radius."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Parses one log line, in any of the common formats, into its level, source and message."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Counts the starts of TiKV, PD and TiDB in a log, and detects those that follow an unclean shutdown."""
 
-from __future__ import annotations
-
 import re
 from string.templatelib import Template
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Errors and warnings are grouped by template, which is the message without its va
 FATAL (including panics), ERROR or WARN.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

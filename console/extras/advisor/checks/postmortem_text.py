@@ -1,7 +1,5 @@
 """Checks that a post-mortem is blameless and covers impact, timeline, causes and action items."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

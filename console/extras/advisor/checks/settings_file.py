@@ -1,7 +1,5 @@
 """Checks the console's config file for plaintext secrets, relaxed safety limits and unencrypted connections."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Loads the advisor's modes. Each mode is a TOML file with a prompt, answer sections and their fact sources."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

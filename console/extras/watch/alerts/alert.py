@@ -1,7 +1,5 @@
 """Generates alerts when incidents begin, change, or end, and matches alerts against route filters."""
 
-from __future__ import annotations
-
 import fnmatch
 from collections.abc import Mapping, Sequence
 from datetime import datetime, time

@@ -1,7 +1,5 @@
 """Sends alerts and reports to PagerDuty, a file, or an Apprise URL. All delivery functions are blocking."""
 
-from __future__ import annotations
-
 import ast
 import json
 import logging
@@ -13,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import to_builtins
+lazy import apprise
 
 from console.reports.markup import align_tables
 from console.settings import AlertRoute
@@ -145,8 +144,6 @@ def _append_line(path: Path, line: Mapping[str, Any]) -> None:
 
 
 def _send_by_apprise(address: str, alert: Alert) -> None:
-    import apprise
-
     if alert.phase is Phase.OVER:
         kind = apprise.NotifyType.SUCCESS
     elif alert.severity == "critical":
@@ -167,8 +164,6 @@ def deliver_to_route(route: AlertRoute, title: str, text: str, files: Sequence[P
 
 def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = ()) -> None:
     """Send a Markdown report, attaching files if the service supports them. Raises DeliveryError on failure."""
-    import apprise
-
     scheme, _, rest = address.partition(":")
     if scheme == "pagerduty" and not rest.startswith("//"):
         raise DeliveryError("PagerDuty accepts incidents, not reports", final=True)
@@ -217,8 +212,6 @@ def _send_notification(
 
 def _build_notifier(address: str, *, follow_redirects: bool = False) -> Any:
     """Create an Apprise notifier for an address. Raises DeliveryError if the address is invalid."""
-    import apprise
-
     log = logging.getLogger("apprise")  # these records contain secret URLs, so keep them out of other logs
     log.propagate = False
     log.setLevel(logging.DEBUG)  # failure details are only logged at debug level

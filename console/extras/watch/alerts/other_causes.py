@@ -1,7 +1,5 @@
 """Generates alerts for unacknowledged tickets, audit log entries, and cluster health problems."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 All operations are blocking.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -4,8 +4,6 @@ The record is stored on disk so that a restarted watch does not repeat alerts an
 restart.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """Routes alerts, enforces hourly rate limits, and retries failed deliveries."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Handlers for the read-only chat commands. Each returns a short plain-text response."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.model.component import Role, natural_sort_key

@@ -1,7 +1,5 @@
 """Shared types for chat commands: the request, the command context, and deferred responses."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import Protocol

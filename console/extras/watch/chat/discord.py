@@ -3,8 +3,6 @@
 Discord requires a reply within three seconds, so slower responses are sent later by editing a placeholder message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Slack requires a reply within three seconds, so slower responses are sent later to the request's `response_url`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping

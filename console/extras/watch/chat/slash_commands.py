@@ -4,8 +4,6 @@ Only two commands change state: `ack` acknowledges a ticket, and `revert` trigge
 a confirmation code.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

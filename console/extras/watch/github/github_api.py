@@ -1,7 +1,5 @@
 """A GitHub API client for the configured repository, including issue creation for tickets."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ The review runs the same checks as `ask --mode review`, without a model. Each pu
 updated when commits are added.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -3,8 +3,6 @@
 The event type is determined from the request body, because the signature does not cover the headers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time

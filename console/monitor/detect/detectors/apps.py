@@ -1,7 +1,5 @@
 """Reports the SQL apps in which the floor has found an outage."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster
 from console.model.sql.sql_causes import is_own_error
 from console.model.vocabulary import Symptom

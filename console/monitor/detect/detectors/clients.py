@@ -1,7 +1,5 @@
 """Client-side detectors for throughput, latency, missing output, log errors and consistency violations."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from itertools import takewhile
 from statistics import median

@@ -1,7 +1,5 @@
 """Detects hung disks, where a server responds but completes no writes (docs/facts/tikv.md 3.5)."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster, Member, Probe, StoreMetrics
 from console.model.health.cluster_level import has_lost_pd_quorum
 from console.model.observation import Reach

@@ -1,7 +1,5 @@
 """Detects instance problems reported by the platform: exits, pauses, lost networks, lowered limits and throttling."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Mapping

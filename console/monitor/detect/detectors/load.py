@@ -1,7 +1,5 @@
 """Detects load from unmonitored clients, and stores that serve nearly all traffic."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping

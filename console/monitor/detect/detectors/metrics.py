@@ -5,8 +5,6 @@ normal append points to followers or the network. A long thread wait with neithe
 3.2).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from console.model.cluster import Cluster, StoreMetrics

@@ -1,7 +1,5 @@
 """Detects unavailable regions and slow stores from the read probes."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from console.model.clients.reads import ReadRound

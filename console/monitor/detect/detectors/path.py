@@ -3,8 +3,6 @@
 These signals do not depend on process speed or host load (docs/facts/diagnosis.md 3.6).
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Detects harmful PD settings: stopped scheduling, store limits, evictions, test schedulers and impossible rules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Detects PD member failures and PD leader loss, transfer or instability."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from console.model.cluster import Cluster, Member, Probe

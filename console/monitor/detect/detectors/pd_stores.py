@@ -1,7 +1,5 @@
 """Detects store problems that PD reports: late heartbeats, disconnection, full disks, leader loss and pending peers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

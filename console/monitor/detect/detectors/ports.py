@@ -1,7 +1,5 @@
 """Detects refused, closed, timed-out and intermittent connections from the port probes."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from itertools import pairwise
 

@@ -4,8 +4,6 @@ A busy host slows all processes at the same time, so each process is also compar
 frequency and the size of its delays.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ TiDB times each request, and subtracts the time that TiKV reports for it. Queues
 but some requests still pass quickly. Under a network delay, none does.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from console.model.cluster import Cluster

@@ -5,8 +5,6 @@ A score doubles within seconds while a store's health checks are slow, but takes
 only a hint.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Detects a store that was down so long that it needs snapshots to catch up (docs/facts/tikv.md 3.6)."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.cluster import Cluster, StoreMetrics

@@ -1,7 +1,5 @@
 """Applies `sql_rules` to TiDB's metrics and the endpoint probes, so that the console need not run the clients."""
 
-from __future__ import annotations
-
 import math
 
 from console.model.cluster import Cluster

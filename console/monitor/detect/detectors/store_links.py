@@ -4,8 +4,6 @@ Stores probe each other ten times per second. Some TiKV versions count every pro
 link. Others count only slow probes, so a high count indicates a problem (docs/facts/tikv.md 2.5).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """Converts a model's answer into a diagnosis by validating it, checking it against the evidence and sanitizing it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

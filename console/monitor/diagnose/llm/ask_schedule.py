@@ -1,7 +1,5 @@
 """Decides when the model is asked about an incident. Live sessions and the evaluation of recordings share it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable
 

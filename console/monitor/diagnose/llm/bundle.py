@@ -5,8 +5,6 @@ sanitized, truncated and redacted. `prompt.py` then wraps it in delimiters that 
 fence. The same evidence always produces the same text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Gives the model the rules' own inputs, and says which inputs they lack. It never includes their conclusion."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Keeps recent cluster snapshots, so that the model can see how a measurement has changed."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from statistics import median

@@ -4,8 +4,6 @@ All input is parsed as text or as JSON with a known schema. For the wire formats
 2.7.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

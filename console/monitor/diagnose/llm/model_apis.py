@@ -4,14 +4,14 @@ Both classes have the same methods. A request is built in Messages API format, c
 `read_events`. Each event then goes to `add_event`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os
 import re
 from collections.abc import AsyncGenerator, Mapping
 from typing import Any
+
+lazy import anthropic
 
 from console.util.http import http_body
 from console.util.safe_output import clean_line
@@ -79,8 +79,6 @@ class MessagesApi:
 
     async def read_events(self, payload: dict[str, Any]) -> AsyncGenerator[str]:
         """Yield Messages API events as JSON, skipping pings."""
-        import anthropic
-
         create = self._sdk_client.messages.with_streaming_response.create
         has_responded = False
         try:

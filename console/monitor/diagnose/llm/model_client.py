@@ -5,8 +5,6 @@ vLLM (docs/facts/diagnosis.md 2). Their differences are in `model_apis.py`. The 
 costs 0.8s and 66 MB.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """The model's tools that answer from observations alone, so that they also work on a recording."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The system prompt, the JSON schema of the answer, and the read-only tools that the model can call."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any

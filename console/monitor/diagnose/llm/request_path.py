@@ -3,8 +3,6 @@
 The lines are measurements, never the rule-based conclusion. They contain untrusted text, which the caller sanitizes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 

@@ -3,8 +3,6 @@
 A store's metrics are taken as the rules get them, so a newly scraped count or timer appears here too.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial

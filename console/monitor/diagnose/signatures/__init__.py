@@ -8,8 +8,6 @@ The weights are based on docs/facts/tikv.md 5.1-5.4, docs/facts/diagnosis.md 3.2
 `chaos-console dev eval`.
 """
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Container, Mapping
 from enum import StrEnum

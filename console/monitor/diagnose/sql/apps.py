@@ -1,7 +1,5 @@
 """Puts the affected apps at the start of a SQL diagnosis."""
 
-from __future__ import annotations
-
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType

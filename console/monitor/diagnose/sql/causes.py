@@ -1,7 +1,5 @@
 """Explains a SQL incident. The first rule whose evidence is present wins, and the last ones name only the layer."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Turns the explanation of a SQL incident into its diagnosis."""
 
-from __future__ import annotations
-
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.incidents.diagnosis import MIN_STATED_CONFIDENCE, Diagnosis, DiagnosisSections, Hypothesis

@@ -1,7 +1,5 @@
 """Tests each hop of the SQL path. A hop that was not measured is neither blamed nor ruled out."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from console.model.cluster import Cluster

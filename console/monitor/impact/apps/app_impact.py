@@ -1,7 +1,5 @@
 """Measures each SQL app with the same track and classifier as all clients together."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

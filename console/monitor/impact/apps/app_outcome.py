@@ -1,7 +1,5 @@
 """Summarizes a fault's client impact app by app, for a demo's captions and result."""
 
-from __future__ import annotations
-
 from console.model.injections.fault_record import FaultRecord
 from console.monitor.impact.apps.app_text import format_apps, list_unaffected
 from console.monitor.impact.impact_text import summarize_impact

@@ -1,7 +1,5 @@
 """Tells a SQL app's pauses between its own jobs from silence in which it was due."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from console.model.cluster import TrafficSample

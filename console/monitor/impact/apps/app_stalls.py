@@ -4,8 +4,6 @@ Silence belongs to a stall only while the app is trying or due. An app that paus
 due, so only the outages that `floor.py` has found count for it, and their duration is a lower bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from console.model.application import Period

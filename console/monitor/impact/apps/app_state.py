@@ -1,7 +1,5 @@
 """Decides the current state of each SQL app, and when the header names apps instead of all clients."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from console.model.clients.client_impact import ClientImpact

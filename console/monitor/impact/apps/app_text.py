@@ -1,7 +1,5 @@
 """Says which SQL apps a fault or an incident has affected, and which it has not."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from console.model.clients.impact_summary import ImpactSummary

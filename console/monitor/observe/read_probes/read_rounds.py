@@ -9,8 +9,6 @@ every store of their region, as a real client would do to find the new leader. I
 round reads the whole sample to count the affected regions.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The read probe client. It sends the requests that `read_rounds.py` and `timestamp_rounds.py` schedule."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from typing import NamedTuple

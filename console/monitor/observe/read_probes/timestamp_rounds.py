@@ -5,8 +5,6 @@ the round, all members are queried, as a real client would do to find the new le
 pending request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """Folds each `AppRound` into one series of intervals per app, to which the floor is applied."""
 
-from __future__ import annotations
-
 import msgspec
 
 from console.model.cluster import AppLoad, AppLoads, Cluster, SqlSessions, TrafficSample

@@ -1,7 +1,5 @@
 """Folds app probe results into the cluster. After the first success, the probes become the throughput source."""
 
-from __future__ import annotations
-
 import math
 from functools import reduce
 from itertools import pairwise

@@ -3,8 +3,6 @@
 The workload appears as an ordinary load client instance with ordinary intervals, so other code needs no special case.
 """
 
-from __future__ import annotations
-
 import math
 
 import msgspec

@@ -12,8 +12,6 @@ The workload holds the intervals of one source at a time, and `switch_source` di
 `by_stores` therefore means "counted on the server side". `finished` means that the client or check has ended.
 """
 
-from __future__ import annotations
-
 import math
 from statistics import fmean
 

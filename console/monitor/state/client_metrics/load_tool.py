@@ -3,8 +3,6 @@
 The intervals of all its processes form one series, so the baseline survives a restart.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from console.model.cluster import Cluster, SummaryCounters, Workload

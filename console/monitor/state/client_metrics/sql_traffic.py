@@ -5,8 +5,6 @@ stored as time spans: one per scrape, and an empty one while it is down. An inte
 servers cover it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import pairwise

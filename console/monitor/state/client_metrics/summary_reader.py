@@ -1,7 +1,5 @@
 """Converts go-ycsb's cumulative summaries into per-interval statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from console.model.cluster import SummaryCounters, TrafficSample, YcsbRow

@@ -10,8 +10,6 @@ Reports come in three formats:
 Errors in the client's log are grouped into *bursts* by component and error type, and stored in `Workload.complaints`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto

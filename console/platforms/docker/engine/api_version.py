@@ -4,8 +4,6 @@ Docker 20.10 supports 1.41, Docker 29 rejects anything below 1.44, and Podman's 
 /version` (`ApiVersion`, `MinAPIVersion`) and Docker's API version history.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

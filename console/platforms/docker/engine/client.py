@@ -5,14 +5,14 @@ Other commands use the Docker SDK (`sdk_caller.py`). Requests and responses foll
 `api_version.py` negotiates the version.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any, TypedDict, Unpack
+from typing import Any, TypedDict, Unpack
 from urllib.parse import quote
+
+lazy from urllib3.exceptions import HTTPError
 
 from console.util.http import http_body
 from console.util.input import caps, json_text
@@ -25,9 +25,7 @@ from .output_streams import FrameDecoder, LineSplitter
 from .response_caps import collect_output
 from .sdk_caller import SdkCaller
 from .transport import EngineTransport, build_path, read_json
-
-if TYPE_CHECKING:
-    import docker
+lazy from .sdk import docker
 
 StepListener = Callable[[Mapping[str, Any]], None]  # called from another thread
 NO_SAMPLE_STATUSES = (404, 409)  # the container is missing or not running
@@ -350,8 +348,6 @@ class Engine:
 
         async def attempt(credentials: Credentials) -> None:
             def work(api: docker.APIClient) -> None:
-                from .sdk import docker
-
                 # `build` takes no credentials, and without this entry the SDK would run the credential helpers itself.
                 api._auth_configs = docker.auth.AuthConfig({"auths": {registry: dict(credentials)}})
                 _report_steps(start(api), on_step)
@@ -389,8 +385,6 @@ class Engine:
 
 
 def _report_steps(steps: Iterator[Mapping[str, Any]], on_step: StepListener) -> None:
-    from urllib3.exceptions import HTTPError
-
     try:
         for step in steps:
             if step.get("error"):

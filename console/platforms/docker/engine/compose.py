@@ -1,7 +1,5 @@
 """Runs Docker Compose to start and stop the bundled lab, and extracts the cause of a failure from its output."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
@@ -15,6 +13,7 @@ from typing import NamedTuple
 from console.util.input import caps
 from console.util.input.shapes import read_list, read_mapping
 from console.util.quantity import parse_size
+lazy from console.util.input.yaml_text import decode_yaml
 
 DEFAULT_PROJECT = "chaos-console"
 _ERROR_WORDS = re.compile(r"(?i)error|denied|failed|invalid|no such|cannot|limit")
@@ -74,8 +73,6 @@ def build_profile_options(profiles: Sequence[str]) -> list[str]:
 
 async def read_services(project: str, profiles: Sequence[str]) -> dict[str, ComposeService]:
     """Return the active services as Compose resolves them, including variables from `.env`. Raises ComposeError."""
-    from console.util.input.yaml_text import decode_yaml
-
     lines = [line async for line in run_compose(project, *build_profile_options(profiles), "config")]
     # Warnings precede the document.
     text = "\n".join(itertools.dropwhile(lambda line: line != "services:", lines))

@@ -1,7 +1,5 @@
 """HTTP connections to a Docker engine over a Unix socket, TCP, TLS or SSH."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ The Docker SDK would run every configured helper before a build, without a timeo
 console asks only for the one registry that it needs, and treats credentials as optional, because its images are public.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -24,6 +22,7 @@ from console.util.safe_output import clean_line
 
 from .endpoint import get_config_folder, read_cli_config
 from .errors import EngineError
+lazy from .sdk import DockerException, docker
 
 DOCKER_HUB = "https://index.docker.io/v1/"  # the name under which the Docker CLI stores its credentials
 HELPER_TIMEOUT_S = 15.0
@@ -93,7 +92,6 @@ async def read_credentials(registry: str) -> Credentials:
         return credentials
     if not config.get("auths"):
         return {}
-    from .sdk import DockerException, docker
 
     try:
         logins = docker.auth.AuthConfig.parse_auth(read_mapping(config["auths"]))

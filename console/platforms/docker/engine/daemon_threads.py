@@ -1,7 +1,5 @@
 """Runs blocking calls in daemon threads, so that a hung call can be abandoned and never delays process exit."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -4,8 +4,6 @@ An *address* is the value of `--docker-host`. It is either the URL of one engine
 `a=ssh://root@one b=two`. Each entry of a list maps a short *host* name to a URL or a Docker context.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl
@@ -23,6 +21,7 @@ from console.util.secrets import register_credentials
 from console.util.structs import replace
 
 from .errors import EngineError
+lazy from .sdk import ContextAPI, DockerException
 
 _DEFAULT_SOURCE = "default socket"  # the `EngineEndpoint.source` if nothing selects an engine
 DEFAULT_URL = "unix:///var/run/docker.sock"
@@ -178,7 +177,6 @@ def _read_context(name: str | None) -> Any:
     """Return the SDK's context with this name, or the current one. Returns None for the default context."""
     if (name or _read_current_context_name()) == "default":
         return None
-    from .sdk import ContextAPI, DockerException
 
     try:
         context = ContextAPI.get_context(name) if name else ContextAPI.get_current_context()
@@ -233,7 +231,6 @@ def _find_context_tls(url: str) -> EngineTls | None:
     folder = get_config_folder()
     if not (os.path.exists(folder / "config.json") and os.path.exists(folder / "contexts" / "tls")):
         return None
-    from .sdk import ContextAPI, DockerException
 
     try:
         for context in ContextAPI.contexts():

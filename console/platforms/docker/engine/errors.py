@@ -1,7 +1,5 @@
 """`EngineError`, and helpers for formatting Docker engine error messages."""
 
-from __future__ import annotations
-
 import re
 
 from console.model.platform import PlatformError

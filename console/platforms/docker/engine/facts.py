@@ -1,7 +1,5 @@
 """Parses `docker inspect` output into `InstanceFacts`, including the addresses at which ports are reachable."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence

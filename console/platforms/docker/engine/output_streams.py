@@ -1,7 +1,5 @@
 """Decoders for engine streams: multiplexed container output, and length-limited lines."""
 
-from __future__ import annotations
-
 import struct
 
 from console.util.input import caps

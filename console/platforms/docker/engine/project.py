@@ -8,8 +8,6 @@ one additional cluster. A component is named after its service. A service scaled
 through `name_components`. `ComposeProject` returns only the latter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Converts HTTP error responses to EngineError, and distinguishes proxy responses from engine responses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from http import HTTPStatus

@@ -3,8 +3,6 @@
 The SDK reads every response in full and accepts any JSON, so a `requests` response hook validates each one first.
 """
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Iterable

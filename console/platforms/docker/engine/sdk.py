@@ -4,8 +4,6 @@ If several threads imported parts of it concurrently, Python could hand them par
 deadlock. paramiko accounts for half of the import time, so it is skipped unless an engine uses SSH.
 """
 
-from __future__ import annotations
-
 import ssl
 import sys
 from typing import Any

@@ -1,13 +1,12 @@
 """Docker SDK calls, each in a daemon thread with a deadline. The SDK is imported on first use."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+
+lazy import requests
 
 from console.util.http import http_body
 
@@ -16,9 +15,7 @@ from .errors import EngineError, describe_engine_error
 from .refusals import build_refusal
 from .response_caps import build_response_hook
 from .transport import EngineTransport
-
-if TYPE_CHECKING:
-    import docker
+lazy from .sdk import TlsAdapter, TLSConfig, docker, load_ssh_support
 
 LOG = logging.getLogger(__name__)
 
@@ -34,8 +31,6 @@ class SdkCaller:
 
     def _connect(self, timeout: float) -> docker.APIClient:
         """Create an SDK client for the negotiated API version. This call blocks."""
-        from .sdk import TlsAdapter, TLSConfig, docker, load_ssh_support
-
         behind_ssh = self._where.url.startswith("ssh://")
         if behind_ssh:
             load_ssh_support()
@@ -79,10 +74,6 @@ class SdkCaller:
             raise self._transport.build_timeout(what, deadline) from error
 
     def _run_guarded[T](self, what: str, work: Callable[[docker.APIClient], T], deadline: float) -> T:
-        import requests
-
-        from .sdk import docker
-
         try:
             return work(self._get_client(max(deadline, self._transport.deadline_s)))
         except EngineError as error:

@@ -1,7 +1,5 @@
 """HTTP requests to one Docker engine: API version negotiation, deadlines, concurrency limits and error mapping."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping

@@ -4,8 +4,6 @@ The second store has its own empty data directory, which is removed with its con
 the console's canary records, and no other data is modified.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, ClassVar
 

@@ -3,8 +3,6 @@
 Drift may come from faults in a lost journal or from someone else's changes, so it is reported but never reverted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -22,6 +20,7 @@ from console.monitor.observe.instance_facts import CONFIG_FILES_LABEL, InstanceF
 from console.util.input import caps, text_file, yaml_text
 
 from ..lab import DockerLab
+lazy from ..engine.sdk import DockerException, parse_bytes
 
 NO_RATES_STATUS = 400  # returned by PD with store limit v2, which has no rates
 _VARIABLE_PATTERN = re.compile(r"\$\{(?P<name>\w+):?-(?P<default>[^}]*)\}")  # ${NAME:-DEFAULT} or ${NAME-DEFAULT}
@@ -62,8 +61,6 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
 
 def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     """Return a service's limits, with 0 for unlimited. Unparsable values, such as bare variables, are skipped."""
-    from ..engine.sdk import DockerException, parse_bytes
-
     deploy_limits = service.get("deploy", {}).get("resources", {}).get("limits", {})
     memory = service.get("mem_limit", deploy_limits.get("memory", 0))
     cores = service.get("cpus", deploy_limits.get("cpus", 0))

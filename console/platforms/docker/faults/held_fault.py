@@ -3,8 +3,6 @@
 Commands run inside the existing helper, because a slow or full disk may prevent the engine from starting a new one.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Each injection has one labeled helper, which runs `chx` (nettools/chx). The help
 missing from the engine, the faults that need it are reported as unavailable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

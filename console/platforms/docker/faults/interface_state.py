@@ -4,8 +4,6 @@ A reconnect creates a new interface, possibly under another name, and allocates 
 creates a new network namespace.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

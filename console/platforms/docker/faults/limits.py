@@ -1,7 +1,5 @@
 """Faults that lower a running container's CPU or memory limit. Reverts restore the exact limits."""
 
-from __future__ import annotations
-
 import math
 from typing import ClassVar
 

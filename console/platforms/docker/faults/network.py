@@ -1,7 +1,5 @@
 """The `partition` fault, which disconnects a container from all its networks."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from typing import Any, TypedDict

@@ -7,8 +7,6 @@ a changed limit or a PD scheduler, can only be reverted from the journal.
 A container that could not be scanned is reported as an `Orphan` too, with `unchecked_reason` set.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

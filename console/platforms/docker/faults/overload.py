@@ -1,7 +1,5 @@
 """Workload faults that add load by running a second client from the load generator's image."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import ClassVar

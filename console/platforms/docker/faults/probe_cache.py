@@ -1,7 +1,5 @@
 """Stores the output of kernel probes in the data directory, because each probe has to start a container."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -4,8 +4,6 @@
 nettools/chx. The keys of the revert plans are stored in the journal, so they cannot be renamed.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any, ClassVar, NotRequired
 

@@ -1,7 +1,5 @@
 """`scale-out` on Docker. The new store runs the target's image and keeps its data in the container's writable layer."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

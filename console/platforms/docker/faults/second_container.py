@@ -3,8 +3,6 @@
 The copy carries helper labels so that any revert can find it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

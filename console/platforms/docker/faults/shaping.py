@@ -11,8 +11,6 @@ Each fault type builds the `FAULT ARGS..` of `chx hold` (nettools/chx):
     dns
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import IPv4Network, ip_network
 from typing import ClassVar

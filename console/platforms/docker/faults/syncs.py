@@ -1,7 +1,5 @@
 """Disk faults that use strace, from a helper in the target's PID namespace, to block or fail sync calls."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from typing import ClassVar
 

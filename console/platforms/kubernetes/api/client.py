@@ -1,15 +1,16 @@
 """A Kubernetes API client with deadlines, response size limits and one-line error messages."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
+
+lazy import aiohttp
+lazy import msgspec
 
 from console.model.platform import PlatformError
 from console.tikv.tls import NO_TLS
@@ -31,11 +32,7 @@ from .failures import (
 )
 from .login import KubeLogin
 from .proxy import build_pool, describe_proxy
-
-if TYPE_CHECKING:
-    import aiohttp
-
-    from .websocket import WebSockets
+lazy from .websocket import NoUpgradeError, WebSockets
 
 DEADLINE_S = 10.0
 MAX_WAIT_S = 5.0  # cap on the server's Retry-After delay
@@ -237,8 +234,6 @@ class KubeApi:
         self, path: str, parameters: Mapping[str, Sequence[str]], protocol: str
     ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
         """Yield a WebSocket to a pod through the API server. Raises PlatformError."""
-        from .websocket import NoUpgradeError, WebSockets
-
         credentials = await self._login.wait_for_credentials()
         self._websockets = self._websockets or WebSockets(self.access, DEADLINE_S)
         try:
@@ -289,6 +284,4 @@ async def wait_as_asked(response: ApiResponse) -> None:
 
 
 def _encode(body: Any) -> bytes:
-    import msgspec
-
     return msgspec.json.encode(body)

@@ -4,8 +4,6 @@ The available client libraries ignore `as` and are many times slower at listing 
 docs/reference/kubernetes.md lists the limitations.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

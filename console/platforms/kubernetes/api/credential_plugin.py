@@ -1,7 +1,5 @@
 """Runs a kubeconfig credential plugin (`exec`) using the `client.authentication.k8s.io` protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Builds the authentication headers and TLS context for API server requests from kubeconfig entries."""
 
-from __future__ import annotations
-
 import base64
 import math
 import re

@@ -1,7 +1,5 @@
 """Formats API request failures as one-line messages that say whether a proxy, a gateway or the server failed."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from typing import Protocol

@@ -3,8 +3,6 @@
 All requests share a single renewal, and failed renewals are retried with exponential backoff.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import logging

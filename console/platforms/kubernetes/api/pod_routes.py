@@ -5,8 +5,6 @@ the kubelet. It works where a firewall keeps the API server from the pods, but i
 therefore falls back only if the proxy reaches none of its pods, while a port-forward does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,13 +4,12 @@ Each WebSocket message starts with a channel number: 0 for data, 1 for errors. T
 the port number.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING
+
+lazy import aiohttp
 
 from console.model.platform import PlatformError
 from console.tikv.address import get_health_headers
@@ -19,9 +18,6 @@ from console.util.http.http_request import encode_request
 from console.util.http.signed_request import is_foreign_user
 
 from .client import KubeApi
-
-if TYPE_CHECKING:
-    import aiohttp
 
 TUNNEL_PROTOCOL = "v4.channel.k8s.io"
 DATA_CHANNEL = 0

@@ -8,14 +8,14 @@ If the API server itself fails, the bridge responds with `PROXY_FORBIDS` or `PRO
 mistake this for an unhealthy pod.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+
+lazy from aiohttp import web
 
 from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
@@ -31,11 +31,8 @@ from .pod_routes import Endpoint, PortRoute
 from .pod_tunnel import TUNNEL_PROTOCOL, forward_connection, is_tls_port
 from .tunnel_pool import NO_POD_STATUSES, TunnelPool
 
-if TYPE_CHECKING:
-    from aiohttp import web
-
-    # Forwards a request to a pod, given the headers to pass on and the body, and returns the response for the client.
-    Forward = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
+# Forwards a request to a pod, given the headers to pass on and the body, and returns the response for the client.
+type Forward = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
 
 MAX_SILENCE_S = 60.0
 # How long a request waits for a tunnel to open. Probes wait less, because they are timed.
@@ -79,8 +76,6 @@ class PortBridge:
             names: The names that the pod's certificate may contain.
             health_path: The request that tests a route to this port.
         """
-        from aiohttp import web
-
         url = f"https://127.0.0.1:{port}{pod_path}"
         self.tls.add_names(url, names)
         if (pod_path, port) not in self._http_ports:
@@ -165,8 +160,6 @@ def _is_probe(request: web.BaseRequest) -> bool:
 
 
 async def _handle_request(forward: Forward, request: web.BaseRequest) -> web.StreamResponse:
-    from aiohttp import web
-
     if request.transport is None or is_foreign_user(request.transport.get_extra_info("socket")):
         return _hang_up(request)
     if "Origin" in request.headers or request.host.partition(":")[0] != "127.0.0.1":
@@ -204,8 +197,6 @@ class _ProxyForwarder:
 
     async def forward(self, request: web.BaseRequest, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
         """Forward a request, and mimic a direct connection: a closed port resets, and an unresponsive one hangs."""
-        from aiohttp import web
-
         path = f"{self._pod_path}:{self._port}/proxy{request.path_qs}"
         self._route.note_request()
         async with self._api.open(
@@ -230,8 +221,6 @@ class _ProxyForwarder:
 
         Raises PlatformError if the error was not caused by the pod.
         """
-        from aiohttp import web
-
         if _NOT_REACHED not in message:
             if status in NO_POD_STATUSES:
                 return _hang_up(request)
@@ -286,8 +275,6 @@ async def _forward_through_tunnel(
 async def _stream_response(
     request: web.BaseRequest, status: int, headers: Mapping[str, str], pieces: AsyncIterator[bytes]
 ) -> web.StreamResponse:
-    from aiohttp import web
-
     response = web.StreamResponse(
         status=status, headers={n.title(): headers[n] for n in _RETURNED_HEADERS if n in headers}
     )
@@ -298,8 +285,6 @@ async def _stream_response(
 
 
 def _hang_up(request: web.BaseRequest) -> web.StreamResponse:
-    from aiohttp import web
-
     if request.transport is not None:
         request.transport.abort()
     return web.Response(status=502)

@@ -1,7 +1,5 @@
 """Selects the proxy for an API server from `proxy-url`, or from the environment using Go's rules."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from urllib.parse import urlsplit

@@ -4,8 +4,6 @@ Tunnels open in background tasks, and abandoned responses are drained. A cancele
 port-forward or leaves a handshake unfinished.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

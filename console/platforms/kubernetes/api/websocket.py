@@ -1,7 +1,5 @@
 """WebSocket connections to an API server, using aiohttp. This module is only imported for port-forwarding."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

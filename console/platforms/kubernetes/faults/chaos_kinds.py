@@ -1,7 +1,5 @@
 """Faults implemented with Chaos Mesh. Each injection uses one object per pod, so it can be reverted independently."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, NotRequired

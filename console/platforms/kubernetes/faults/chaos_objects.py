@@ -5,8 +5,6 @@ The `AllInjected` condition does not show whether a fault is still active, and a
 deletes it only after it reports recovery.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping

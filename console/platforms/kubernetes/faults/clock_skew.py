@@ -4,8 +4,6 @@ A store's `Date` header never decreases, because its HTTP library caches the val
 that stops advancing therefore shows that the clock moved backward.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

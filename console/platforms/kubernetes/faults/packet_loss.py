@@ -4,8 +4,6 @@ Netem acts only on outbound packets. For inbound loss, Chaos Mesh needs a list o
 the target. Its direction `both` would also limit the outbound loss to that list, so each direction has its own object.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.faults.kind import Check, InjectionSpec

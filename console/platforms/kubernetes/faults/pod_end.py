@@ -1,7 +1,5 @@
 """The `stop` fault on Kubernetes: deletes a pod, which its controller then recreates. Chaos Mesh is not required."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Chooses the volume of a disk fault. Chaos Mesh can replace only one mount per pod with its file system."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple

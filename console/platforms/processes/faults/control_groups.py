@@ -1,7 +1,5 @@
 """Reads and validates a process's cgroups. Names are untrusted, because users control delegated subtrees."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The base class for faults that need root on a host. A revert timer is set on each host before the fault starts."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from functools import partial

@@ -1,7 +1,5 @@
 """Faults that limit the CPU time, memory or write rate of one process, using cgroup v1 or v2."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from enum import Enum, auto

@@ -7,8 +7,6 @@ The faults on a host share those cgroups and the `mangle` table, and the last re
 that cleanup apart from the first step of an injection, which creates an empty table to show that they are in use.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import zlib
 from collections.abc import Iterable, Sequence

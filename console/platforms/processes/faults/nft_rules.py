@@ -1,7 +1,5 @@
 """Builds the nftables match expressions and the expiring table of a process's network fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """`scale-out` for local processes. The new store runs the target's binary as the target's user."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

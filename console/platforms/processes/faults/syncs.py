@@ -1,7 +1,5 @@
 """Disk faults that use strace to block or fail one process's sync calls. The fault ends when strace exits."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from typing import ClassVar
 

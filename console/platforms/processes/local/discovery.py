@@ -3,8 +3,6 @@
 The structs here are stored in rosters and revert plans, so their fields cannot be renamed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """`LocalLab`, a cluster of processes on this machine, started by a playground, a supervisor or manually."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

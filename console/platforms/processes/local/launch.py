@@ -1,7 +1,5 @@
 """Restarts a local server with its original settings, and checks in advance whether that is possible."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

@@ -1,7 +1,5 @@
 """Selects one of the clusters running on this machine, or explains why none can be selected."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple

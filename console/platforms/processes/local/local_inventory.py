@@ -3,8 +3,6 @@
 A server has *departed* once PD no longer lists it as a member, as after a scale-in. Its process may still be running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

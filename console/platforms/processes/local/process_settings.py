@@ -1,7 +1,5 @@
 """Reads the settings that a Linux process inherits from its parent, such as resource limits and priorities."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

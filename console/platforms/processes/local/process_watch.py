@@ -4,8 +4,6 @@ Exits are reported through a pidfd. The kernel notifies only the parent about a 
 file and log are kept open and polled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

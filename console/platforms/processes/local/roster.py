@@ -3,8 +3,6 @@
 It is needed because the OS keeps no information about a process after it exits.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from pathlib import Path

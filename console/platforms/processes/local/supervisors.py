@@ -3,8 +3,6 @@
 If it were bypassed, a supervisor would undo a kill, or keep failing to start a duplicate of the console's process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Creates and removes bare-process scratch labs. Each lab lives in one directory and runs as the directory's owner."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

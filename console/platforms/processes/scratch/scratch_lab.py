@@ -3,8 +3,6 @@
 The lab is identified by its directory, because its cluster ID changes with every rebuild.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path

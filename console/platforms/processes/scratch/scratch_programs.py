@@ -1,7 +1,5 @@
 """Finds the binaries of a process-based scratch lab, and builds their command lines."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The server must outlive the console, so the console cannot wait for it. Once the
 that it is not mistaken for a supervisor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Tracks the servers of a `tiup cluster` deployment, reconciling `meta.yaml` with PD and the hosts."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

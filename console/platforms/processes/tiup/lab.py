@@ -1,7 +1,5 @@
 """`TiupLab`, the `Lab` implementation for `tiup cluster`. Servers come from `meta.yaml` and run as systemd units."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Builds the script with which a host's timer removes a fault from PD."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs scripts on a remote host over SSH, tolerating login banners and the user's interactive SSH settings."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 A *component* is TiUP's name for a server type, such as `tikv` or `cdc`. A *unit* is the systemd unit of one server.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

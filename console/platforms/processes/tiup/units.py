@@ -1,7 +1,5 @@
 """The script that prints the state of a host's systemd units, and functions that parse its output."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Cumulative latency histograms per operation type, with HDR percentile precision as in go-ycsb."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import lru_cache

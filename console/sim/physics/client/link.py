@@ -1,19 +1,14 @@
 """Models the load generator's connection to one store: failure detection, log output and reconnection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from random import Random
-from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import ConnectionState
+lazy from console.sim.physics.store.store import StoreNode
 
 from . import log_lines
-
-if TYPE_CHECKING:
-    from console.sim.physics.store.store import StoreNode
 
 
 class ConnectionLoss(StrEnum):

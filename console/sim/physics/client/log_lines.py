@@ -1,7 +1,5 @@
 """Formats the client-go log lines in go-ycsb's output. The wording is taken from the recordings in tests/records/."""
 
-from __future__ import annotations
-
 _MODULE_PATH = "github.com/tikv/client-go/v2"
 _STACK_TRACE = f"\\n{_MODULE_PATH}/internal/client.sendBatchRequest\\n\\tinternal/client/client_batch.go:789"
 CONNECTION_RESET = "error reading from server: read tcp {me}->{ip}:20160: read: connection reset by peer"

@@ -3,8 +3,6 @@
 Their latencies are not recorded. They consume cluster capacity and show up in store and region metrics.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Models the load generator's connection to PD: log output and TSO outages during a leader change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.sim.physics.engine.containers import SimContainer

@@ -1,7 +1,5 @@
 """Models the CPU, network and disk usage that client operations cause."""
 
-from __future__ import annotations
-
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.usage import ContainerUsage
 from console.sim.physics.kernel.kernel import ClusterSpec

@@ -1,11 +1,8 @@
 """Tracks which regions the load generator can use. A region is usable once the client has found its leader."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -15,11 +12,9 @@ from console.sim.physics.network.fabric import Fabric
 from console.sim.physics.store.numbers import STORE_PORT
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
+lazy from console.sim.physics.store.store import StoreNode
 
 from .link import StoreLink
-
-if TYPE_CHECKING:
-    from console.sim.physics.store.store import StoreNode
 
 # docs/facts/tikv.md 2.2: region cache and back-off after an election, at most 1 s.
 LEADER_DISCOVERY_S = (0.05, 1.0)

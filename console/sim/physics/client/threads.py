@@ -1,7 +1,5 @@
 """Models the load generator's threads as a closed loop, in which each thread runs one operation at a time."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Calculates the throughput and latency that the load generator's threads can reach."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

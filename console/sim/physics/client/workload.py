@@ -1,7 +1,5 @@
 """Models the load generator's throughput and latency from the current cluster state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.sim.physics.engine.containers import SimContainer

@@ -1,20 +1,13 @@
 """Models the go-ycsb process: startup output, a summary block every second, and signal handling."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from console.sim.physics.engine.containers import SimContainer, format_log_line
 from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.kernel.kernel import SimKernel
+lazy from console.sim.physics.pd.cluster import PdCluster
 
 from . import log_lines
 from .ycsb_text import format_block, format_distribution, format_end, format_header
-
-if TYPE_CHECKING:
-    from console.sim.physics.pd.cluster import PdCluster
-
-    from .workload import SimWorkload
+lazy from .workload import SimWorkload
 
 PRINT_INTERVAL_S = 1.0
 START_S = (0.15, 0.4)

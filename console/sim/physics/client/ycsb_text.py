@@ -1,7 +1,5 @@
 """Reproduces go-ycsb's output format exactly (docs/facts/tikv.md 4.3, tests/records/go-ycsb)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from console.sim.physics.kernel.kernel import ClusterSpec

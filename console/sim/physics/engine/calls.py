@@ -5,8 +5,6 @@ on Docker 20.10.24: kill, die, network disconnect, [stop,] network connect, star
 of an idle engine to those of the busy engine in tests/records/, where calls returned 0.2-0.7s after taking effect.
 """
 
-from __future__ import annotations
-
 import signal as signals
 from collections.abc import Callable, Mapping
 

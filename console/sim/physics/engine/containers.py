@@ -1,19 +1,15 @@
 """Data types for the simulated engine's containers, networks, images and logs."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct, field
 
 from console.sim.physics.network.netns import Netns
-
-if TYPE_CHECKING:
-    from console.sim.physics.kernel.event_queue import SimTimer
-    from console.sim.physics.kernel.kernel import SimKernel
+lazy from console.sim.physics.kernel.event_queue import SimTimer
+lazy from console.sim.physics.kernel.kernel import SimKernel
 
 MAX_LINES = 20_000
 

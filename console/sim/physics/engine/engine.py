@@ -1,7 +1,5 @@
 """The simulated engine's state, events and process lifecycle. The API calls are in `calls.py`."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 

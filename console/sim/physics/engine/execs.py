@@ -1,7 +1,5 @@
 """Simulates `docker exec`, which runs an additional program in a running container."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import Struct

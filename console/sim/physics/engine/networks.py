@@ -1,7 +1,5 @@
 """Simulates `docker network connect` and `docker network disconnect`."""
 
-from __future__ import annotations
-
 from console.sim.physics.kernel.event_queue import SimOperation
 
 from .containers import Network, NetworkEndpoint, SimContainer

@@ -1,7 +1,5 @@
 """Models a container's CPU, memory, network and disk usage and CPU throttling, as reported by `docker stats`."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec import Struct

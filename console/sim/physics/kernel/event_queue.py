@@ -1,7 +1,5 @@
 """Discrete-event primitives: the event queue, timers, pending operations and lazily evaluated counters."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import count

@@ -1,7 +1,5 @@
 """The cluster spec, and the kernel that provides time, randomness and change notifications to the simulation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime

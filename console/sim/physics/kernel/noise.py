@@ -5,8 +5,6 @@ load average of 8 to 15 (tests/records). There, the median round-trip time stays
 seconds at a time, 5% of requests take ten times longer, and all processes occasionally freeze for a second.
 """
 
-from __future__ import annotations
-
 import math
 from random import Random
 

@@ -1,7 +1,5 @@
 """Derives connectivity and link quality between containers from their networks, DNS names and packet rules."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from random import Random
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Helper containers (`network_mode=container:ID`) share their target's namespace, so their rules apply to the target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network

@@ -1,7 +1,5 @@
 """Combines the simulated PD components, and handles the registrations and heartbeats that stores send."""
 
-from __future__ import annotations
-
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.kernel.kernel import SimKernel

@@ -1,7 +1,5 @@
 """PD's configuration, with v8.5.5 defaults (tests/records/pd-api-samples), updates and temporary overrides."""
 
-from __future__ import annotations
-
 import copy
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Models PD leader election: the etcd election, PD's lease on top of it, and each member's view of both."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from console.model.servers.election_settings import PdSettings

@@ -1,7 +1,5 @@
 """Models the process lifecycle of one PD member and its view of the current leaders."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from functools import partial

@@ -1,7 +1,5 @@
 """Models replica repair: peers on a Down or Offline store are rebuilt on another store, if one is available."""
 
-from __future__ import annotations
-
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region

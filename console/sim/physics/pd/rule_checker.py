@@ -4,8 +4,6 @@ It runs when a rule, a label or the replication config changes. Unlike in a real
 for a key range, learners, witnesses and isolation levels are not modeled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Models PD's leader balancing and eviction schedulers, and the operators that they create."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Models PD's view of stores and regions, which is built from heartbeats and partly lost on a leader change."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

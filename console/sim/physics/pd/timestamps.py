@@ -1,7 +1,5 @@
 """Models PD's timestamp oracle (TSO) and the cluster's minimum resolved timestamp."""
 
-from __future__ import annotations
-
 from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 from console.sim.physics.store.raft import Raft
 

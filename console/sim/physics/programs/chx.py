@@ -16,8 +16,6 @@ instead.
     probe                        list the available kernel features
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from console.sim.physics.engine.containers import SimContainer

@@ -1,7 +1,5 @@
 """Parses `chx` arguments into packet rules and cgroup throttle values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Network

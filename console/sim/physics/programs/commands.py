@@ -3,8 +3,6 @@
 `tikv-server` only models PD rejecting a second store on an address that is already in use.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Runs a simulated program as PID 1 of a container created through the API."""
 
-from __future__ import annotations
-
 from console.sim.physics.client.other_clients import ForeignLoad, parse_foreign_load
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.machine import Machine, run_program

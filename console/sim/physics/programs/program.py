@@ -1,7 +1,5 @@
 """The result and error types of simulated programs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Models HAProxy with the configuration of a scratch lab (`faults/scratch/sql_proxy.py`)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 

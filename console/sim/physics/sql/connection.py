@@ -1,7 +1,5 @@
 """Models a client's TCP connection, which stays on one TiDB process until it closes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The errors that a simulated SQL client receives."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -1,7 +1,5 @@
 """The entry point of the simulated SQL layer, where clients log in and run statements."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Models a TiDB process: its lifecycle, its registration in PD, and its counters."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections import Counter

@@ -1,7 +1,5 @@
 """Models what a TiDB session waits for: timestamps from PD, region leaders, and the row locks of other sessions."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Iterator

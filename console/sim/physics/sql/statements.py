@@ -1,7 +1,5 @@
 """Answers the fixed statements that the console and the simulated apps send. Any other statement gets error 1235."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Models the system tables in which one TiDB process counts statements and errors by user."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

@@ -1,7 +1,5 @@
 """Maps tables to key ranges of the simulated stores. A row is stored as one value."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from console.sim.physics.pd.cluster import PdCluster

@@ -1,7 +1,5 @@
 """Models a store's disk space and latency, and TiKV's disk slow score."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import Struct

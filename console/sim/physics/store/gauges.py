@@ -1,7 +1,5 @@
 """Calculates the periodically updated gauges in a store's `/metrics`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Protocol
 

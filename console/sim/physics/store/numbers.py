@@ -1,7 +1,5 @@
 """Holds the histograms, counters and gauges behind a store's `/metrics`."""
 
-from __future__ import annotations
-
 import math
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """Models Raft for all regions: quorum, leader elections, leader transfers and splits."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ There is one copy of the data, `committed`. A replica is modeled only by how it 
 `self.bug` runs only if the cluster spec plants that bug.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The state of a simulated region."""
 
-from __future__ import annotations
-
 from console.sim.physics.kernel.event_queue import SimTimer
 
 

@@ -1,20 +1,14 @@
 """Calculates each store's latency and capacity from its CPU, disk, memory and network conditions."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from msgspec import Struct, field
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.network.fabric import Fabric, estimate_retransmits, get_mean_wire_delay, get_steady_delay
+lazy from console.sim.physics.store.store import StoreNode
 
 from .numbers import STORE_PORT
 from .raft import Raft
-
-if TYPE_CHECKING:
-    from console.sim.physics.store.store import StoreNode
 
 # From tests/records/ (8 threads, full speed): READ p50 474us, p90 1177us; UPDATE p50 1033us, p90 2217us. The TAIL
 # constants model latencies beyond p99.9.

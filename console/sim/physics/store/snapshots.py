@@ -4,8 +4,6 @@ This only happens if the log limit was lowered through a store's status port, be
 to reach TiKV's default.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Models TiKV's network inspections between stores, and the resulting round-trip metrics and slow scores."""
 
-from __future__ import annotations
-
 import math
 
 from console.sim.physics.kernel.event_queue import Meter

@@ -1,7 +1,5 @@
 """Models one TiKV store's process lifecycle, PD heartbeats and disk checks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Protocol

@@ -5,8 +5,6 @@ name the first component and fault found in the prompt. This is enough to test s
 not a real diagnosis.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Routes Docker Engine API requests to their handlers, checks the API version and converts errors to responses."""
 
-from __future__ import annotations
-
 import json
 import re
 

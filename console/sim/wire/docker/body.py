@@ -1,7 +1,5 @@
 """Decodes and validates Docker API request bodies, with the same error messages as Go's JSON decoder."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Shared request, response and routing helpers for the Docker API handlers."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Awaitable, Callable

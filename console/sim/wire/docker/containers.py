@@ -1,7 +1,5 @@
 """Docker API handlers for listing, creating, inspecting and controlling containers."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from console.sim.physics.engine.calls import parse_signal

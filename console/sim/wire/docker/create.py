@@ -1,7 +1,5 @@
 """Implements `POST /containers/create`, mainly for helper containers that share a target's network namespace."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Implements `GET /events`, which streams one JSON object per line."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Docker API handlers for `exec`."""
 
-from __future__ import annotations
-
 import asyncio
 
 from aiohttp import web

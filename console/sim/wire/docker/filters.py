@@ -1,7 +1,5 @@
 """Parses, validates and applies the Docker API's `filters` parameter."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Implements `GET /containers/x/logs`, which streams past and live output as multiplexed frames."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from msgspec import Struct
 

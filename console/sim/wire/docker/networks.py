@@ -1,7 +1,5 @@
 """Docker API handlers for networks, images and volumes."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from console.sim.physics.engine.containers import Network

@@ -1,7 +1,5 @@
 """Docker API handlers for container logs, stats, exit codes and attached streams."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

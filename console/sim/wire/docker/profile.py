@@ -5,8 +5,6 @@ the short ID moved from `Aliases` to `DNSNames`. In v1.52, the top-level address
 removed.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Builds `GET /containers/x/stats` responses in the format of Docker 20.10 on cgroup v1."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.sim.physics.engine.containers import SimContainer

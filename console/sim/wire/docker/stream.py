@@ -1,7 +1,5 @@
 """Helpers for streaming responses: bounded queues for slow clients, and raw streams on upgraded connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

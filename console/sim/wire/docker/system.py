@@ -1,7 +1,5 @@
 """Docker API handlers for the system endpoints: ping, version, info and events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """Builds the Engine API 1.41 JSON objects for containers, networks and images, matching Docker 20.10.24."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

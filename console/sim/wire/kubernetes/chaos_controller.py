@@ -1,7 +1,5 @@
 """Simulates the Chaos Mesh controller: validates chaos objects, applies them to pods and tracks their phases."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Sequence

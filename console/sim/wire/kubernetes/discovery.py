@@ -1,7 +1,5 @@
 """Implements the discovery, OpenAPI and access review data that `kubectl` requests from the API server."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

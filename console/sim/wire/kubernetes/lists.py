@@ -1,7 +1,5 @@
 """Implements list and watch requests, and the JSON and error responses of the simulated API server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

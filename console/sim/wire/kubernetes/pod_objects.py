@@ -1,7 +1,5 @@
 """Represents the simulated containers as pods. PD and TiKV pods get the labels that TiDB Operator sets."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Connects the API server's `proxy` and `portforward` requests to the local ports that serve the pods."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """A simulated Kubernetes API server that implements the subset needed by the console and `kubectl`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """The simulated API server's object store, with resource versions, watch events and pod restarts."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import Callable

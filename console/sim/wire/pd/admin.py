@@ -1,7 +1,5 @@
 """PD's admin API: configuration, schedulers, checkers, operators, leader, stores (docs/facts/tikv.md 1.3)."""
 
-from __future__ import annotations
-
 import json
 from itertools import product
 from typing import Any, TypeGuard

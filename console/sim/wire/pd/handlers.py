@@ -1,7 +1,5 @@
 """PD API handlers for stores, schedulers, configuration and members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from console.sim.physics.kernel.kernel import format_rfc3339_ns

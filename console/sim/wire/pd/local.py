@@ -1,7 +1,5 @@
 """The endpoints that each PD member serves locally, without forwarding to the leader (docs/facts/tikv.md 1.1)."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

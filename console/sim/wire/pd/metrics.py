@@ -1,7 +1,5 @@
 """Renders the simulated subset of PD's `/metrics` (docs/facts/tikv.md 1.5). Some series exist only on the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from console.sim.physics.pd.member import PdMember

@@ -1,7 +1,5 @@
 """PD API handlers for placement rules and store labels, with the messages and status codes of v8.5.5."""
 
-from __future__ import annotations
-
 import json
 
 from console.sim.physics.pd.rule_checker import apply_placement_rules, matches_constraints

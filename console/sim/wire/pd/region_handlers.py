@@ -1,7 +1,5 @@
 """PD API handlers for regions."""
 
-from __future__ import annotations
-
 from urllib.parse import unquote_to_bytes
 
 from console.sim.wire.http import (

@@ -1,7 +1,5 @@
 """Builds PD's region and hot spot responses. Keys are formatted as uppercase hexadecimal."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """The routing table for the API that the PD leader serves."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from random import Random

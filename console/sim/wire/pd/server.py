@@ -1,7 +1,5 @@
 """A PD member's HTTP server: serves local endpoints, forwards the rest to the leader and models forwarding errors."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from console.sim.physics.network.fabric import ConnectionState, draw_wire_delay

@@ -1,7 +1,5 @@
 """Implements the `pdpb.PD/Tso` gRPC call on a PD member's port, with the field numbers from pingcap/kvproto."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds PD's store, member and cluster responses (docs/facts/tikv.md 1.3, tests/records/pd-api-samples)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Renders the simulated subset of a store's `/metrics` (docs/facts/tikv.md 3.2)."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from msgspec.structs import astuple

@@ -3,8 +3,6 @@
 The schema is deliberately separate from the client's, so that changing only one side fails the tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import Callable

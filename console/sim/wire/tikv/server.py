@@ -1,7 +1,5 @@
 """A store's HTTP status port: `/status`, `/metrics`, `/config`, `/region/N` and a few admin commands."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

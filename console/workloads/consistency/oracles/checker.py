@@ -1,7 +1,5 @@
 """The `Checker` base class for oracles, and the clients that they use."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import ClassVar
 

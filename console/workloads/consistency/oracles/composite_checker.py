@@ -1,7 +1,5 @@
 """Prepares, runs and concludes all oracles of one check together."""
 
-from __future__ import annotations
-
 import asyncio
 
 from console.faults.lab import Lab

@@ -4,8 +4,6 @@ Nothing stronger is required. A follower may expose a write before its leader do
 are excluded from the linearizability check.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

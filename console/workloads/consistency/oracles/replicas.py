@@ -5,8 +5,6 @@ keys are written before the faults and never modified, because a snapshot can lo
 (tikv 17258). TiKV's built-in consistency check is not used, because it skips raw data and panics on a mismatch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """The settling oracle: after the faults, the cluster must return to a state that is no worse than before."""
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec import Struct

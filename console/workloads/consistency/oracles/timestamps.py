@@ -3,8 +3,6 @@
 Every PD member is queried, because the main risk is a former leader that keeps issuing timestamps (tikv/pd 8836).
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The workloads of the consistency check. See "Add a consistency workload" in `docs/internals/extending.md`."""
 
-from __future__ import annotations
-
 from console.model.consistency import Model
 
 from .bank import BankWorkload

@@ -1,7 +1,5 @@
 """The bank workload: transfers keep the total constant, overdraw no account, and are never lost."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Sequence
@@ -9,17 +7,15 @@ from functools import partial
 from itertools import chain
 from operator import attrgetter
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from console.model.consistency import Model, Operation, OperationOutcome
 from console.util.formatting import pluralize
 from console.workloads.consistency.model_fit import Mismatch, is_pair
 from console.workloads.consistency.violation import Violation, format_name, format_value
+lazy from console.tidb.sql_pool import SqlSession
 
 from .base import READ, CheckOptions, Context, Key, Request, Response, RollbackError, Workload
-
-if TYPE_CHECKING:
-    from console.tidb.sql_pool import SqlSession
 
 ACCOUNTS = 5
 OPENING_BALANCE = 100

@@ -1,14 +1,12 @@
 """The interface of a consistency workload: its generator, its client calls and its checker."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol
+from typing import Any, ClassVar, Protocol
 
 from msgspec import Struct, field
 
@@ -16,10 +14,8 @@ from console.model.consistency import Model, Operation
 from console.workloads.consistency.model_fit import Mismatch
 from console.workloads.consistency.search import StepBudget
 from console.workloads.consistency.violation import Violation
-
-if TYPE_CHECKING:
-    from console.tidb.sql_pool import SqlSession
-    from console.tikv.raw_client import RawResult
+lazy from console.tidb.sql_pool import SqlSession
+lazy from console.tikv.raw_client import RawResult
 
 READ = "read"
 

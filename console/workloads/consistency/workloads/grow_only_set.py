@@ -1,7 +1,5 @@
 """The set workload: a read must contain every element acknowledged before it began, and only added elements."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Sequence

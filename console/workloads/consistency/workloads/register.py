@@ -1,7 +1,5 @@
 """The register workload: reads, writes and compare-and-swap (CAS) on one key must be linearizable."""
 
-from __future__ import annotations
-
 from types import MappingProxyType
 from typing import Any
 

@@ -4,8 +4,6 @@
 An `AlertRoute(name, address)` takes only critical incident alerts by default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

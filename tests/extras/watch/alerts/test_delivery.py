@@ -4,8 +4,6 @@ Chat and email go through the Apprise library: json:// is its webhook scheme, an
 connect timeouts. A `final` error is not retried. `LocalHttp` returns the given responses in order, then `baseline`.
 """
 
-from __future__ import annotations
-
 import json
 import socketserver
 import threading

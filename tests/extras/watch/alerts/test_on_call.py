@@ -1,7 +1,5 @@
 """Test that an unacknowledged ticket escalates once to the next person on call, who also gets its resolution."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test alerts for problems that are not incidents, such as low disk space."""
 
-from __future__ import annotations
-
 from console.extras.watch.alerts.alert import Alert
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister

@@ -1,7 +1,5 @@
 """Test `watch` on a simulated cluster: it sends alerts and serves metrics."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Chat test helpers: a chat context backed by a fake session, and signed Discord and Slack requests."""
 
-from __future__ import annotations
-
 import hmac
 import itertools
 import json

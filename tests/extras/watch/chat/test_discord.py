@@ -4,8 +4,6 @@
 `build_interaction` is /status from user 5 on that server, with the interaction token "late".
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

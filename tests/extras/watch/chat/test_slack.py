@@ -1,7 +1,5 @@
 """Test Slack's slash commands with real signatures."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

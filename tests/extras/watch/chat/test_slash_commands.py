@@ -4,8 +4,6 @@
 and "reverted" for each revert.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Example GitHub webhook payloads."""
 
-from __future__ import annotations
-
 EVENT_SOURCE = {"repository": {"full_name": "ann/shop"}, "sender": {"login": "ann"}}
 PULL_REQUEST = {
     **EVENT_SOURCE,

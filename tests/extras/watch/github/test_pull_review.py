@@ -1,7 +1,5 @@
 """Test that pull request reviews post a single comment about cluster files, using a mock GitHub API."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

@@ -1,7 +1,5 @@
 """Test that `tickets issue` creates one issue per ticket, using a mock GitHub API."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path

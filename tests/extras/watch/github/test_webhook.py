@@ -4,8 +4,6 @@ The sample payloads come from user ann in ann/shop: merged pull request #7 "Lowe
 main, release v2 "Two", and a failed "ci" workflow. `EVENT_SOURCE` has only the repository and sender.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import time

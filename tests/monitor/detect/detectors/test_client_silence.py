@@ -1,7 +1,5 @@
 """Test that a client is not blamed for missing output while its container engine is unresponsive."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, SourceHealth, Workload

@@ -4,8 +4,6 @@ A cap shows as 4 consecutive samples at a constant rate, below 70% of the baseli
 can explain.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Instance, InstanceStats

@@ -3,8 +3,6 @@
 `end_server` returns a pipeline that has observed a healthy cluster, and then the server's exit at time `ENDED`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ Load is foreign if store requests per client operation exceed 1.5 times the base
 grow too. A store is hot if it gets far more than its normal share of the extra requests.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

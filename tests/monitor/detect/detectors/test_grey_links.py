@@ -4,8 +4,6 @@ A busy host must not cause false positives. The `detection` fixture has already 
 symptom FAR means a high network RTT, and PATCHY means intermittent timeouts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import cycle
 from typing import Any

@@ -3,8 +3,6 @@
 A store is slow above 3.2 times its baseline latency. Only a strong finding can open an incident.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from console.model.cluster import Cluster, Observer, Store, StoreMetrics

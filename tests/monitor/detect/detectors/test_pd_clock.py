@@ -1,7 +1,5 @@
 """Test that a PD clock jump marks no store as down, although all heartbeats briefly look stale."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

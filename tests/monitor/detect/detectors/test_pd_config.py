@@ -1,7 +1,5 @@
 """Test detecting store limits, evictions and schedulers that disrupt PD scheduling, while ignoring normal tuning."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

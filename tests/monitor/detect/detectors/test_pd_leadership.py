@@ -3,8 +3,6 @@
 Leadership is unstable after 4 transfers within 5 minutes. A change is a transfer only if the old leader was healthy.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.vocabulary import FaultType

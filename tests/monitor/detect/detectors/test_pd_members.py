@@ -1,7 +1,5 @@
 """Test which PD responses count as a report about a member."""
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.incidents.incident import DetectionSource, Finding, Incident

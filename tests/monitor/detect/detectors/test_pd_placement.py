@@ -1,7 +1,5 @@
 """Test that rules asking for more replicas than stores are reported, if they could be satisfied before."""
 
-from __future__ import annotations
-
 from console.model.cluster import Cluster, Member, Probe, Store
 from console.model.incidents.incident import DetectionSource
 from console.model.observation import Reach

@@ -5,8 +5,6 @@ incident but a high value never keeps one open. A strong finding can open an inc
 from another signal.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.cluster import Cluster, Member, Observer, Probe, Store, StoreMetrics

@@ -4,8 +4,6 @@
 Its lifetime average is the initial baseline, and a drop back to that average is not a problem.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from console.model.vocabulary import Symptom

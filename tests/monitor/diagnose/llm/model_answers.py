@@ -1,7 +1,5 @@
 """Builds the answers of a model for a killed store."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .model_requests import build_kill_bundle

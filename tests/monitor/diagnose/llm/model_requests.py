@@ -1,7 +1,5 @@
 """Builds diagnosis requests and collects the responses of a mock model endpoint."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from unittest.mock import AsyncMock
 

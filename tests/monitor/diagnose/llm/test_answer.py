@@ -1,7 +1,5 @@
 """Test validating model answers, including truncated ones."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

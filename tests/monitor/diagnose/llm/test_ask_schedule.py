@@ -1,7 +1,5 @@
 """Test when the model is asked about an incident, as the evidence and its own answers change."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the evidence bundle sent to models: relative times, a pre-incident baseline, and defined terms."""
 
-from __future__ import annotations
-
 from console.model.cluster import (
     Cluster,
     EngineEvent,

@@ -3,8 +3,6 @@
 `collect_chunks` streams the diagnosis of a killed tikv1. `collect_failure` returns the partial text and the error.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple

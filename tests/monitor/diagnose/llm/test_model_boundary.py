@@ -4,8 +4,6 @@ A bundle is the evidence sent to the model. Its fence is a random token in the e
 forge. `build_answer` returns a valid answer that diagnoses a kill, with the given fields replaced.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

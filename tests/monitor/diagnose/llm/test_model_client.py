@@ -4,8 +4,6 @@ The `endpoint` fixture is that server. A bundle is the evidence sent to the mode
 limits the silence between stream events, `whole_s` the whole response, and `looks` the number of tool calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -1,7 +1,5 @@
 """Test the SQL evidence that a model receives, its inspection tool, and answers outside the fault catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from unittest.mock import AsyncMock, Mock

@@ -3,8 +3,6 @@
 `endpoint` is a mock model API. In its "looks" scenario, it calls the offered tools in turn for as long as it may.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path
