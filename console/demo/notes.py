@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from console.model.cluster import EMPTY_MAPPING
 from console.model.view import Chapter
 from console.util.input import caps, json_text, text_file
 from console.util.safe_output import clean_line
@@ -26,7 +25,7 @@ class NotesFile:
         self._began = time.time()
         self._shown: tuple[int, str] = (0, "")
 
-    def write_chapter(self, chapter: Chapter, legend: Mapping[str, str] = EMPTY_MAPPING) -> None:
+    def write_chapter(self, chapter: Chapter, legend: Mapping[str, str] = frozendict()) -> None:
         """Write the chapter and the real name of each masked app, unless they were the last ones written."""
         apps = ", ".join(f"{alias} is {name}" for alias, name in legend.items())
         if (chapter.number, apps) == self._shown:

@@ -146,8 +146,7 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
         for name, holder in (await map_watchdogs(db, lab)).items():
             if holder.is_remote:  # It cannot read this host's clock or processes.
                 continue
-            is_outdated = holder.name == f"watchdog {holder.pid}"  # Up to 0.11.0, it gives up on some reverts.
-            if holder.on_duty and not is_outdated:
+            if holder.on_duty:
                 return
             await release_lease(db, lab, name, holder.name)  # It exits once another holds the lease.
         if process is not None and process.poll():

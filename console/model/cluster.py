@@ -5,7 +5,6 @@ Fields named `t`, `at` and `since` are seconds on the session clock. Mappings ar
 
 import math
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any
 
 from msgspec import Struct
@@ -71,9 +70,6 @@ class RegionList(Struct, frozen=True):
     regions: tuple[PdRegion, ...] = ()
     is_whole: bool = True  # False if truncated to the unhealthy regions plus the first ones by key
     error: str = ""  # why the latest request failed
-
-
-EMPTY_MAPPING: Mapping[Any, Any] = MappingProxyType({})
 
 
 BUSY_PRESSURE = 50.0  # percent of the time
@@ -152,8 +148,8 @@ class Instance(Struct, frozen=True):
     shut_down_at: float | None = None  # time of the last exit that the log shows was graceful
     recreated_at: float | None = None  # when the instance was last replaced, which suggests a deployment
     stats: InstanceStats | None = None
-    limits: Mapping[str, int] = EMPTY_MAPPING
-    labels: Mapping[str, str] = EMPTY_MAPPING
+    limits: Mapping[str, int] = frozendict()
+    labels: Mapping[str, str] = frozendict()
     image: str = ""
     addresses: tuple[str, ...] = ()  # each is `host` or `host:port`
     advertised_ip: str = ""  # set if its command line advertises an IP address instead of a name
@@ -185,7 +181,7 @@ class PdStore(Struct, frozen=True):
     restarted_at: tuple[float, ...] = ()  # times at which `start_s` recently changed
     node_state: int | None = None
     engine: str = ""  # "tiflash" for a columnar replica
-    network_scores: Mapping[int, int] = EMPTY_MAPPING  # network slow scores above 1, by peer store ID
+    network_scores: Mapping[int, int] = frozendict()  # network slow scores above 1, by peer store ID
     status_address: str = ""  # as advertised to PD; may be unreachable from the console
     zone: str = ""  # value of the `zone` label
     site_labels: LabelPairs = ()  # the labels that may be part of its zone path
@@ -215,7 +211,7 @@ class SqlSpan(Struct, frozen=True):
 
     began: float
     ended: float
-    counts: Mapping[str, float] = EMPTY_MAPPING  # by `SqlMetric`; a gauge is multiplied by the duration
+    counts: Mapping[str, float] = frozendict()  # by `SqlMetric`; a gauge is multiplied by the duration
     is_down: bool = False
 
 
@@ -223,7 +219,7 @@ class SqlHistory(Struct, frozen=True):
     """The traffic of one TiDB server that has not been added to the workload yet."""
 
     spans: tuple[SqlSpan, ...]  # consecutive; the last span is always kept and marks the end of known traffic
-    estimated: Mapping[str, float] = EMPTY_MAPPING  # the traffic between the last scrape and the server's failure
+    estimated: Mapping[str, float] = frozendict()  # the traffic between the last scrape and the server's failure
     polls: float = 0.0  # statements of consoles, which the next scrapes leave out
     poll_s: float = 0.0  # the latency of each
 
@@ -235,9 +231,9 @@ class SqlTraffic(Struct, frozen=True):
     period. See `monitor/state/client_metrics/sql_traffic.py`.
     """
 
-    servers: Mapping[str, SqlHistory] = EMPTY_MAPPING
+    servers: Mapping[str, SqlHistory] = frozendict()
     summed_until: float = 0.0
-    unreported_errors: Mapping[str, float] = EMPTY_MAPPING  # by metric, what rounding has left for the next interval
+    unreported_errors: Mapping[str, float] = frozendict()  # by metric, what rounding has left for the next interval
 
 
 class SqlServer(Struct, frozen=True):
@@ -257,8 +253,8 @@ class Member(Struct, frozen=True):
     leader: str | None = None  # the PD leader according to this member
     etcd_leader: str | None = None
     term: int | None = None
-    health: Mapping[str, bool] = EMPTY_MAPPING  # health of each member, according to this member
-    health_since: Mapping[str, float] = EMPTY_MAPPING
+    health: Mapping[str, bool] = frozendict()  # health of each member, according to this member
+    health_since: Mapping[str, float] = frozendict()
     error_code: int | None = None  # HTTP status, if the latest request that needs the PD leader failed
     applied: int | None = None  # index of the last applied etcd log entry
     applied_at: float = 0.0  # when that index was first reported
@@ -269,10 +265,10 @@ class Regions(Struct, frozen=True):
     """Region counts from PD's health checks. Values are None until PD first responds."""
 
     total: int | None = None
-    counts: Mapping[str, int] = EMPTY_MAPPING  # miss-peer, down-peer, pending-peer, ...
+    counts: Mapping[str, int] = frozendict()  # miss-peer, down-peer, pending-peer, ...
     at: float | None = None
     leaderless: int = 0  # regions with no leader known to PD
-    leaders: Mapping[str, int] = EMPTY_MAPPING  # store name -> number of regions it leads
+    leaders: Mapping[str, int] = frozendict()  # store name -> number of regions it leads
 
 
 class SqlSessions(Struct, frozen=True):
@@ -374,7 +370,7 @@ class AppLoad(Struct, frozen=True):
 class AppLoads(Struct, frozen=True):
     """The traffic of each SQL app, which needs a login."""
 
-    loads: Mapping[str, AppLoad] = EMPTY_MAPPING
+    loads: Mapping[str, AppLoad] = frozendict()
     latest: AppRound = AppRound()  # even if it measured nothing
     counted_at: float = -math.inf
     counted_since: float = 0.0  # without a gap
@@ -419,9 +415,9 @@ class SummaryCounters(Struct, frozen=True):
     takes_s: float = 0.0
     spent_us: int = 0  # Count x Avg
     errors: int = 0
-    error_counts: Mapping[str, int] = EMPTY_MAPPING  # op_ERROR -> cumulative count
+    error_counts: Mapping[str, int] = frozendict()  # op_ERROR -> cumulative count
     restarts: int = 0  # detected when the counters decrease
-    rows: Mapping[str, YcsbRow] = EMPTY_MAPPING  # by operation, until the summary is complete
+    rows: Mapping[str, YcsbRow] = frozendict()  # by operation, until the summary is complete
     operations: frozenset[str] = frozenset()  # from the previous summary; used to detect the end of this one
     has_total_lines: bool = False
     is_loading: bool = False  # the latest operation was INSERT
@@ -439,14 +435,14 @@ class Workload(Struct, frozen=True):
     counters: SummaryCounters = SummaryCounters()
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary
-    complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = EMPTY_MAPPING  # (service, kind)
+    complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = frozendict()  # (service, kind)
     pending_errors: ErrorCodes = ()  # printed since the latest interval; added to the next one
     is_exiting: bool = False  # the client was told to exit, and has not printed its last report yet
     malformed: int = 0
     not_understood: int = 0  # lines that are not a summary, log message or property
     suppressed: int = 0
     secret_lines: int = 0  # lines from which a secret was redacted
-    properties: Mapping[str, str] = EMPTY_MAPPING
+    properties: Mapping[str, str] = frozendict()
     finished: bool = False
     skips_empty_reports: bool = False  # the tool prints nothing while no operation completes, as go-tpc does
     by_stores: bool = False  # intervals come from server-side request counters
@@ -548,15 +544,15 @@ class Cluster(Struct, frozen=True):
     """
 
     t: float = 0.0
-    stores: Mapping[str, Store] = EMPTY_MAPPING
-    members: Mapping[str, Member] = EMPTY_MAPPING
-    sql_servers: Mapping[str, SqlServer] = EMPTY_MAPPING
-    instances: Mapping[str, Instance] = EMPTY_MAPPING  # by service name
+    stores: Mapping[str, Store] = frozendict()
+    members: Mapping[str, Member] = frozendict()
+    sql_servers: Mapping[str, SqlServer] = frozendict()
+    instances: Mapping[str, Instance] = frozendict()  # by service name
     # Keyed by component, then endpoint. Every server has `status` (`ping` for PD) on its published port, `direct` on
     # its instance address if reachable, and `tcp`, an idle connection that is reset when the process dies. PD members
     # also have `stores`, `members`, `health`, `leader` and `etcd`.
-    probes: Mapping[str, Mapping[str, Probe]] = EMPTY_MAPPING
-    paths: Mapping[str, Probe] = EMPTY_MAPPING  # `resent` and `path_ms` by server, as measured inside the cluster
+    probes: Mapping[str, Mapping[str, Probe]] = frozendict()
+    paths: Mapping[str, Probe] = frozendict()  # `resent` and `path_ms` by server, as measured inside the cluster
     regions: Regions = Regions()
     region_list: RegionList = RegionList()  # fetched around incidents and while it is displayed
     workload: Workload = Workload()
@@ -567,11 +563,11 @@ class Cluster(Struct, frozen=True):
     application: ApplicationState | None = None
     load_tool: LoadToolState | None = None  # if set, the only source of `workload`
     # Whether the load tool (`client`) and the app (`application`) were seen to use this cluster, if a test has looked.
-    client_use: Mapping[str, bool] = EMPTY_MAPPING
+    client_use: Mapping[str, bool] = frozendict()
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # recent crashes that left a crash log, oldest first
     departed: frozenset[str] = frozenset()  # stores that PD has removed
-    sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
+    sources: Mapping[str, SourceHealth] = frozendict()
     observer: Observer = Observer()
     contact: Contact = Contact()
     platform: str = DEFAULT_PLATFORM
@@ -580,7 +576,7 @@ class Cluster(Struct, frozen=True):
     consistency: CheckState | None = None  # the running or most recent check
     earlier_checks: tuple[CheckState, ...] = ()  # oldest first
     leader: str | None = None  # PD leader according to the latest successful response
-    member_names: Mapping[str, str] = EMPTY_MAPPING  # PD member name -> component name
+    member_names: Mapping[str, str] = frozendict()  # PD member name -> component name
     member_count: int = 0  # length of PD's member list
     unstarted_members: frozenset[str] = frozenset()  # added to etcd and never started; they count toward quorum
     learners: frozenset[str] = frozenset()  # PD members that are non-voting etcd learners
@@ -592,13 +588,13 @@ class Cluster(Struct, frozen=True):
     operators: tuple[str, ...] = ()
     operators_since: float | None = None  # since when PD has continuously had running operators
     schedulers: tuple[str, ...] = ()
-    config: Mapping[str, Any] = EMPTY_MAPPING
+    config: Mapping[str, Any] = frozendict()
     sparse: bool = False  # the recording omits repeated responses, so gaps do not mean stale data
     listed_at: float = 0.0  # when the platform last listed `instances`
 
     def get_probes(self, name: str) -> Mapping[str, Probe]:
         """Return the probes of a component by endpoint."""
-        return self.probes.get(name, EMPTY_MAPPING)
+        return self.probes.get(name, frozendict())
 
     def get_probe(self, name: str, endpoint: str) -> Probe:
         return self.get_probes(name).get(endpoint, NEVER_PROBED)

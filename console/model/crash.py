@@ -1,7 +1,6 @@
 """Data types for server crashes and shutdowns, derived from logs and exit codes."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from msgspec import Struct
 
@@ -10,7 +9,7 @@ from .labeled_enum import LabeledEnum
 CRASH_LOG_KIND = "last-words"  # observation kind
 SIGNAL_BASE = 128  # shells and container runtimes report a fatal signal as 128 + its number
 # Signals that indicate a program crash, by exit code.
-CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
+CRASH_SIGNALS: Mapping[float | None, str] = frozendict(
     {132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 139: "SIGSEGV", 159: "SIGSYS"}
 )
 

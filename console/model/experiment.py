@@ -10,7 +10,6 @@ from console.util.structs import replace
 
 from .checks import CheckStatus, choose_exit_code
 from .clients.impact_summary import ImpactSummary
-from .cluster import EMPTY_MAPPING
 from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
@@ -150,7 +149,7 @@ class Runtime(Struct, frozen=True):
     rollbacks: str = "default"
     dry: str = ""  # which activities a dry run skips; empty for a normal run
     # Values of `configuration` and `secrets` given on the command line.
-    variables: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
+    variables: Mapping[str, Any] = frozendict()
 
     @property
     def asks_before(self) -> bool:
@@ -175,7 +174,7 @@ class Step(Struct, frozen=True):
     raw: Mapping[str, Any]  # the activity as written in the file
     kind: str = ""
     target: str = ""
-    params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
+    params: Mapping[str, float] = frozendict()
     duration_s: float | None = None
     before_s: float = 0.0  # pause before the activity
     after_s: float = 0.0  # pause after the activity
@@ -280,7 +279,7 @@ class Experiment(Struct, frozen=True):
     lab: ScratchSpec | None = None  # the required scratch lab; None if any cluster works
     online_settings: tuple[ServerSetting, ...] = ()  # applied to the lab's running stores before the method
     runtime: Runtime = Runtime()
-    context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
+    context: Mapping[str, tuple[str, ...]] = frozendict()  # by `CONTEXT_LABELS`
 
     def add_approver(self, approver: str) -> Experiment:
         """Return a copy with the approver appended to `approved_by`, or the same experiment if that is not set.
@@ -460,8 +459,8 @@ class Run(Struct, frozen=True):
     crashes: tuple[Crash, ...] = ()  # any server crash rejects the hypothesis
 
     # Context
-    versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # server version by component
-    roles: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the role of each server in `versions`
+    versions: Mapping[str, str] = frozendict()  # server version by component
+    roles: Mapping[str, str] = frozendict()  # the role of each server in `versions`
     repeats: str = ""  # for later runs of a `--repeat` series, the ID of the first run
 
     @property

@@ -11,7 +11,6 @@ from console.util.formatting import format_quantity
 from console.util.quantity import parse_quantity
 from console.util.structs import replace
 
-from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role, format_names
 from .health.component_status import IMPAIRED, ComponentStatus
 from .injections.refusal_code import RefusalCode
@@ -172,7 +171,7 @@ class InjectionRequest(Struct, frozen=True):
     kind: str
     selector: str  # a service, a role or a selector (see `faults/target_selection.py`)
     # Parameter values by name, in the units of the catalog entry.
-    params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
+    params: Mapping[str, float] = frozendict()
     duration_s: float | None = None  # None uses the fault's default duration
     allow_quorum_loss: bool = False
     abort_if: tuple[str, ...] = ()  # see abort_conditions.py; evaluated by the session
@@ -301,7 +300,7 @@ class Injection(Struct, frozen=True):
     lab: str
     kind: str
     targets: tuple[Target, ...]
-    params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
+    params: Mapping[str, float] = frozendict()
     state: InjectionState = InjectionState.INTENT
     began_wall: float = 0.0  # Unix seconds
     expires_wall: float = 0.0  # Unix seconds
@@ -311,7 +310,7 @@ class Injection(Struct, frozen=True):
     # The boot-clock deadline for a pending engine call to take effect, or 0. Once the injection has ended, it is
     # nonzero for as long as its marker may still be in PD.
     pending_until_boot: float = field(default=0.0, name="lands_boot")
-    undo: Mapping[str, Any] = field(default_factory=lambda: EMPTY_MAPPING)
+    undo: Mapping[str, Any] = frozendict()
     note: str = ""
     verified: tuple[str, ...] = ()  # the checks that passed after the revert, one sentence each
     called: float | None = None  # session time just before the engine call
@@ -455,7 +454,7 @@ class Effect(Struct, frozen=True):
 
     text: str = ""
     has_impact: bool = field(default=True, name="is_felt")
-    offer: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)  # parameters that would have an impact
+    offer: Mapping[str, float] = frozendict()  # parameters that would have an impact
 
     @property
     def offer_text(self) -> str:

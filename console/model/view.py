@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from enum import StrEnum
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from .clients.client_impact import ClientImpact
-from .cluster import EMPTY_MAPPING, Cluster
+from .cluster import Cluster
 from .fault import Availability, Fault, Injection, InjectionState, Revert
 from .health.cluster_level import Level
 from .incidents.diagnosis import Diagnosis, DiagnosisRun
@@ -231,8 +231,8 @@ class View(Struct, frozen=True):
     # Detection and diagnosis
     incidents: tuple[Incident, ...] = ()
     # The current rule-based diagnosis, by incident ID.
-    verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
-    looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # deciding test results, by incident ID
+    verdicts: Mapping[str, Diagnosis] = frozendict()
+    looks: Mapping[str, str] = frozendict()  # deciding test results, by incident ID
     impact: ClientImpact = ClientImpact()
     fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
     diagnosis: DiagnosisRun | None = None  # the current or latest diagnosis run

@@ -6,7 +6,6 @@ The enum values are stored in recordings, reports and the database. To add one, 
 from collections.abc import Mapping
 from enum import Flag, StrEnum, auto
 from functools import cache
-from types import MappingProxyType
 from typing import Self
 
 from .labeled_enum import LabeledEnum
@@ -160,7 +159,7 @@ def list_symptoms(trait: Trait) -> tuple[Symptom, ...]:
 
 
 # Built at import time, so that an error type without a symptom fails early.
-SYMPTOM_BY_COMPLAINT: Mapping[ClientErrorKind, Symptom] = MappingProxyType(
+SYMPTOM_BY_COMPLAINT: Mapping[ClientErrorKind, Symptom] = frozendict(
     {c: Symptom(f"client-{c}") for c in ClientErrorKind}
 )
 
@@ -226,7 +225,7 @@ class FaultType(StrEnum):
 
 
 # PD's test schedulers, as (scheduler name, symptom), by the fault that adds each one.
-SHUFFLE_SCHEDULERS: Mapping[FaultType, tuple[str, Symptom]] = MappingProxyType(
+SHUFFLE_SCHEDULERS: Mapping[FaultType, tuple[str, Symptom]] = frozendict(
     {
         FaultType.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),
         FaultType.SHUFFLE_REGION: ("shuffle-region-scheduler", Symptom.REGIONS_SHUFFLED),

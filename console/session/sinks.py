@@ -4,7 +4,6 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from console.model.cluster import EMPTY_MAPPING
 from console.model.fault import DOMAIN, FAR_SIDE, TITLE, Injection
 from console.model.incidents.incident import Incident
 from console.model.observation import LAB, Observation
@@ -77,7 +76,7 @@ class RecordSink:
                 self._write_observation(attempt.called or event.tried, ATTEMPT_KIND, attempt, display)
                 self._write_observation(event.t, "reverted", attempt)
 
-    def _write_observation(self, t: float, kind: str, injection: Any, more: Mapping[str, Any] = EMPTY_MAPPING) -> None:
+    def _write_observation(self, t: float, kind: str, injection: Any, more: Mapping[str, Any] = frozendict()) -> None:
         data: dict[str, Any] = {"kind": injection.kind, "target": injection.component, "id": injection.id, **more}
         if injection.params:
             data["params"] = dict(injection.params)

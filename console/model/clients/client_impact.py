@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.cluster import EMPTY_MAPPING, TrafficSample
+from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 
 
@@ -48,7 +48,7 @@ class ClientImpact(Struct, frozen=True):
     is_client_unproven: bool = False  # a test found no sign that the measured client uses this cluster
     load_changes: tuple[float, ...] = ()  # when the data check added load of its own
     history: TrafficHistory = TrafficHistory()
-    apps: Mapping[str, ClientImpact] = EMPTY_MAPPING  # the same record for each SQL app, if there is a login
+    apps: Mapping[str, ClientImpact] = frozendict()  # the same record for each SQL app, if there is a login
 
     @property
     def shown(self) -> Measurement | None:

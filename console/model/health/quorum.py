@@ -17,7 +17,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from console.model.cluster import EMPTY_MAPPING, Cluster
+from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
 from console.model.servers.placement import PlacedStore, Placement, RegionPeers, VoterLayout
 from console.util.structs import replace
@@ -119,7 +119,7 @@ class _Group(Struct, frozen=True):
     subject: str
     servers: frozenset[str]  # its voters, or all stores that its rules allow
     voter_count: int
-    unavailable: Mapping[str, str] = EMPTY_MAPPING  # in this group only
+    unavailable: Mapping[str, str] = frozendict()  # in this group only
     allowed: AllowedPlacements | None = None  # set if the group is derived from placement rules
     is_data_only: bool = False  # witnesses are left out, and one remaining full replica is enough
     owner: RegionOwner = RegionOwner()
@@ -258,7 +258,7 @@ def build_planned_quorums(placement: Placement) -> Quorums:
     groups: list[_Group] = []
     for layout in placement.layouts:
         groups += _build_rule_groups(layout, placement, stores, is_spread=True)
-    roster = _Roster(frozenset(stores), unavailable=EMPTY_MAPPING, unidentified=frozenset(), unmatched=frozenset())
+    roster = _Roster(frozenset(stores), unavailable=frozendict(), unidentified=frozenset(), unmatched=frozenset())
     return Quorums(groups, {Role.STORE: roster}, placement.doubt)
 
 

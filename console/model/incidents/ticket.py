@@ -3,9 +3,8 @@
 import re
 from collections.abc import Mapping
 from enum import StrEnum
-from types import MappingProxyType
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from console.model.labeled_enum import LabeledEnum
 from console.model.vocabulary import Symptom
@@ -85,7 +84,7 @@ class Ticket(Struct, frozen=True):
     evidence: tuple[str, ...] = ()
     # Keys: author, fault, component, domain, confidence, narrative, action, cause_over, apps if any were down,
     # affected_apps if any were measured, and lasted_s once it has ended.
-    diagnosis: Mapping[str, object] = field(default_factory=lambda: MappingProxyType({}))
+    diagnosis: Mapping[str, object] = frozendict()
     record: str = ""  # path of the recording
     injection: str = ""  # the injected fault and its ID, once revealed
     run: str = ""

@@ -9,8 +9,6 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from console.model.cluster import EMPTY_MAPPING
-
 DEFAULT_REPLICAS = 3
 DEFAULT_RULE = "pd/default"
 
@@ -18,7 +16,7 @@ DEFAULT_RULE = "pd/default"
 class PlacedStore(Struct, frozen=True):
     """A store that can hold voters. Excludes TiFlash and tombstones."""
 
-    labels: Mapping[str, str] = EMPTY_MAPPING
+    labels: Mapping[str, str] = frozendict()
     is_up: bool = True  # PD's state; false for Disconnected, Down and Offline
     is_leaving: bool = False
     is_empty: bool = False  # PD reports no regions on it
@@ -80,14 +78,14 @@ class RegionPeers(Struct, frozen=True):
     regions: tuple[RegionVoters, ...] = ()
     is_complete: bool = False
     unread: str = ""  # why under-replicated regions may be missing from an incomplete list
-    table_names: Mapping[int, str] = EMPTY_MAPPING  # by table ID, for those that were looked up
+    table_names: Mapping[int, str] = frozendict()  # by table ID, for those that were looked up
 
 
 class Placement(Struct, frozen=True):
     """PD's placement configuration, and the stores to which it applies."""
 
     layouts: tuple[VoterLayout, ...] = ((VoterRule(DEFAULT_REPLICAS),),)
-    stores: Mapping[str, PlacedStore] = EMPTY_MAPPING  # empty if PD did not list them
+    stores: Mapping[str, PlacedStore] = frozendict()  # empty if PD did not list them
     location_labels: tuple[str, ...] = ()  # `replication.location-labels`; each rule has its own
     doubt: str = ""  # why the layouts may be wrong
     is_stale: bool = False  # the doubt is that PD did not respond

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from console.model.clients.traffic_source import has_tidb
-from console.model.cluster import EMPTY_MAPPING, Cluster
+from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.fault import InjectionRequest
 from console.model.health.membership import list_components
@@ -111,7 +111,7 @@ def get_selectable_name(name: str) -> str:
 
 
 def list_targets(
-    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = EMPTY_MAPPING
+    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = frozendict()
 ) -> list[ScenarioTarget]:
     """Return the targets that a fault can reach, starting with the one that the workload depends on most.
 
@@ -127,7 +127,7 @@ def is_in_reach(servers: Iterable[str], cluster: Cluster) -> bool:
 
 
 def list_all_targets(
-    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = EMPTY_MAPPING
+    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = frozendict()
 ) -> list[ScenarioTarget]:
     """Do the same as `list_targets`, but include the targets that are out of reach."""
     if scenario.scope is Scope.EVERY_SERVER:

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
-from console.model.cluster import EMPTY_MAPPING
 from console.model.component import Role
 from console.model.labs.lab_sizing import IDLE_STORE_BYTES, STORE_LIMIT_BYTES, estimate_lab_memory
 from console.monitor.observe.instance_facts import InstanceFacts
@@ -89,8 +88,8 @@ async def start_container(
     memory: int,
     *,
     host: str = "",
-    labels: Mapping[str, str] = EMPTY_MAPPING,
-    published: Mapping[str, str] = EMPTY_MAPPING,
+    labels: Mapping[str, str] = frozendict(),
+    published: Mapping[str, str] = frozendict(),
 ) -> None:
     """Create and start the container. Raises EngineError.
 

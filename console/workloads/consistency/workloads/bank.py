@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from functools import partial
 from itertools import chain
 from operator import attrgetter
-from types import MappingProxyType
 from typing import Any
 
 from console.model.consistency import Model, Operation, OperationOutcome
@@ -30,7 +29,7 @@ class BankWorkload(Workload):
 
     model = Model.BANK
     promise = "constant total, and no lost transfers"
-    weights = MappingProxyType({"transfer": 10, READ: 10})
+    weights = frozendict({"transfer": 10, READ: 10})
     has_key_ranges = False
     needs_sql = True
     blind_writes = ("transfer",)

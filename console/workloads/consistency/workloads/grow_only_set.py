@@ -3,7 +3,6 @@
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Sequence
-from types import MappingProxyType
 from typing import Any
 
 from console.model.consistency import CLIENTS, Model, Operation, OperationOutcome
@@ -21,7 +20,7 @@ class SetWorkload(Workload):
 
     model = Model.SET
     promise = "no lost elements"
-    weights = MappingProxyType({"add": 20, READ: 5})
+    weights = frozendict({"add": 20, READ: 5})
 
     def generate_value(self, function: str, key: Key, context: Context) -> Any:
         del function, key

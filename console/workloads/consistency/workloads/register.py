@@ -1,6 +1,5 @@
 """The register workload: reads, writes and compare-and-swap (CAS) on one key must be linearizable."""
 
-from types import MappingProxyType
 from typing import Any
 
 from console.model.consistency import Model, Operation, OperationOutcome
@@ -18,7 +17,7 @@ class RegisterWorkload(Workload):
 
     model = Model.REGISTER
     promise = "read, write and cas are linearizable"
-    weights = MappingProxyType({READ: 25, "write": 20, "cas": 20})
+    weights = frozendict({READ: 25, "write": 20, "cas": 20})
     blind_writes = ("write",)
 
     def generate_value(self, function: str, key: Key, context: Context) -> Any:
