@@ -5,7 +5,7 @@ import textwrap
 
 import click
 
-from console.cli.common import run_async
+from console.cli.running import run_async
 from console.session.diagnosis.model_gate import ModelGate
 from console.settings import Settings
 from console.util.pending_input import discard_pending_input

@@ -19,7 +19,7 @@ lazy from console.session.live import Session
 lazy from console.session.task_controller import Launcher
 lazy from console.suites.launcher import TaskLauncher
 
-from .common import list_platform_options
+from .options.cluster_options import list_platform_options
 from .options.option_groups import ClusterArgs
 
 

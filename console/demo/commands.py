@@ -12,16 +12,7 @@ from pathlib import Path
 import click
 
 from console.cli.commands.completion import DEMO_SCENARIO, TARGET
-from console.cli.common import (
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    run_async,
-    run_session,
-    show_waits,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.options.application_options import (
     ApplicationArgs,
@@ -29,10 +20,13 @@ from console.cli.options.application_options import (
     add_application,
     application_options,
 )
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.load_option import add_load_command, load_option
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.options.quantities import Seconds
 from console.cli.output.result_output import print_result, send_run_report
+from console.cli.running import run_async, run_session, show_waits, start_session
 from console.cli.task_launcher import install_launcher
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode

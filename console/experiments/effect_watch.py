@@ -2,12 +2,14 @@
 
 from collections import defaultdict
 
-from console.model.cluster import ClientErrorBurst, Cluster, Store
+from console.model.clients.workload import ClientErrorBurst
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.experiment import ConnectionErrors, RunEffects, StoreEffect, StoreUse
 from console.model.health.component_health import evaluate_components, is_unable_to_lead
 from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.results.measures import measure_store_cpu
+from console.model.servers.state import Store
 from console.model.vocabulary import ClientErrorKind
 from console.util.quantity import parse_size
 

@@ -11,9 +11,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, StoreMetrics, TrafficSample
+from console.model.clients.workload import TrafficSample
+from console.model.cluster import Cluster
 from console.model.experiment import MeasuredLoad, Step
 from console.model.health.component_health import list_serving_stores
+from console.model.servers.state import StoreMetrics
 from console.model.vocabulary import FaultType
 from console.util.structs import replace
 

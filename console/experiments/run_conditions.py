@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from statistics import median
 
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.experiment import Sample
 from console.model.health.cluster_level import (
     STARVED_S,

@@ -7,12 +7,12 @@ every platform. These servers are named by their addresses.
 
 from collections.abc import Collection
 
-from console.model.cluster import PdStore
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.health.health_problems import TOMBSTONE_STATE
 from console.model.platform import PlatformError
 from console.model.servers.domains import DomainType, normalize_domain_name
 from console.model.servers.locations import map_zones
+from console.model.servers.state import PdStore
 from console.tikv.address import AddressBook
 from console.util.safe_output import clean_line
 

@@ -1,9 +1,9 @@
 """Passes each observation through recording, folding and detection, then acts on incident changes."""
 
-from console.model.cluster import REGION_LIST_KIND
 from console.model.health.region_health import have_moved
 from console.model.incidents.incident import Incident
 from console.model.observation import Observation
+from console.model.servers.regions import REGION_LIST_KIND
 from console.monitor.observe.record import TIME_DIGITS
 from console.monitor.observe.supervised_source import clean_observation
 from console.tikv.pd_curl import build_direct_endpoint

@@ -7,8 +7,9 @@ from typing import Any
 
 import msgspec
 
-from console.model.cluster import Cluster, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.platform import PlatformError
+from console.model.servers.state import Instance, InstanceStats
 from console.model.view import ComponentDetails, UsageSeries
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.instance_facts import InstanceFacts

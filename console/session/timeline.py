@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState, DataStatus
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import Cluster, EngineEvent, is_instance_source
+from console.model.cluster import Cluster, is_instance_source
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
 from console.model.fault import InjectionState, Outcome
@@ -16,6 +16,7 @@ from console.model.injections.fault_record import FaultRecord
 from console.model.injections.user_command import COMMAND
 from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
 from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
+from console.model.servers.state import EngineEvent
 from console.model.session.session_events import (
     FaultRemoved,
     Noted,

@@ -29,6 +29,7 @@ class BaseApp(GuardedApp, inherit_bindings=False):
     """Base app with the state shared by screens, dialogs and widgets."""
 
     keymap: Mapping[str, str]
+    failure: str  # The connection error, if connecting to the session failed.
 
     def __init__(
         self,

@@ -1,10 +1,11 @@
 """Short labels for a component's state as seen by each source, and glyphs and styles for its overall status."""
 
-from console.model.cluster import Cluster, Instance, PdStore, Probe
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.component_health import Condition, evaluate_component, evaluate_components
 from console.model.health.component_status import FROZEN, ComponentStatus, LinkState
 from console.model.observation import Reach
+from console.model.servers.state import Instance, PdStore, Probe
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 

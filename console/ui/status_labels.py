@@ -5,7 +5,8 @@ from enum import StrEnum
 
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.clients.traffic_source import has_tidb
-from console.model.cluster import MAX_UNREAD_LINES, SourceHealth, TrafficSample
+from console.model.clients.workload import MAX_UNREAD_LINES, TrafficSample
+from console.model.cluster import SourceHealth
 from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
 from console.model.load_tool import ToolPhase

@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from console.cli import common
+from console.cli import common, running
 from console.cli.commands import app
 from console.cli.main import run
 from console.model.exit_codes import ExitCode
@@ -30,17 +30,17 @@ def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, o
     session.close.return_value = [Mock(outcome=outcome, kind="kill", component="tikv0", detail="start failed")]
 
     async def open_and_close() -> None:
-        async with common.run_session(None, "test finished"):
+        async with running.run_session(None, "test finished"):
             pass
 
     def run_command(*_: object) -> int:
         """Replace the body of `app test`: close a session, then return or raise `ending`."""
-        common.run_async(open_and_close())
+        running.run_async(open_and_close())
         if isinstance(ending, BaseException):
             raise ending
         return ending
 
-    monkeypatch.setattr(common, "start_session", AsyncMock(return_value=session))
+    monkeypatch.setattr(running, "start_session", AsyncMock(return_value=session))
     monkeypatch.setattr(app, "_test_and_print", run_command)
 
     exit_code = run(["app", "test", "--junit", str(tmp_path / "junit.xml")])

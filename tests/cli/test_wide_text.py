@@ -4,8 +4,8 @@ import asyncio
 
 from rich.cells import cell_len
 
-from console.cli.common import print_table
 from console.cli.main import run
+from console.cli.output.plain_output import print_table
 from console.settings import get_state_dir
 from console.storage.audit_log import audit
 from console.storage.database import open_database

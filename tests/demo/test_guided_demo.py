@@ -20,13 +20,15 @@ from console.demo.guided_demo import GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import MAX_DEMO_S, PlayOptions
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.model.cluster import Cluster, Probe, Store, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.health.cluster_level import Level
 from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.injections.fault_record import FaultRecord
 from console.model.observation import Reach
+from console.model.servers.state import Probe, Store
 from console.model.session.session_api import RefusedError
 from console.model.view import Chapter, Mode, View
 from console.session.live import Session

@@ -14,11 +14,14 @@ from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster, SourceHealth
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
+from console.model.servers.regions import Regions
+from console.model.servers.state import Member, Probe, Store
 from console.model.vocabulary import Symptom
 from console.monitor.impact.measurement import ImpactLog
 from tests.support.builders import build_pd_store, build_traffic

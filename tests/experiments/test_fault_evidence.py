@@ -5,11 +5,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from console.model.cluster import Cluster, Instance
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
 from console.model.fault import ASKED_FOR, DOMAIN, DURATION_OVER, Injection, InjectionRequest, InjectionState, Revert
+from console.model.servers.state import Instance
 from console.util.structs import replace
 
 from .fake_world import FakeWorld, build_experiment, run_experiment

@@ -16,10 +16,11 @@ from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import InjectionSpec
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.servers.state import StoreMetrics
 from console.platforms.docker.faults.overload import Overload
 from console.reports.run_report import build_report
 from console.util.structs import replace

@@ -25,7 +25,8 @@ from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError
 from console.experiments.validation import check_experiment
 from console.model.clients.impact_summary import ImpactSummary
-from console.model.cluster import Cluster, SourceHealth, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster, SourceHealth
 from console.model.consistency import CheckState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime, Status, Step

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.experiment import Status
 from console.model.observation import Reach
+from console.model.servers.state import Probe
 from console.monitor.impact.reference_rates import measure_run_baseline
 from console.util.structs import replace
 

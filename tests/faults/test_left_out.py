@@ -8,11 +8,12 @@ import pytest
 
 from console.faults.left_out import list_left_out
 from console.faults.pd_queries import PdQueries
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault_types import FAULTS
 from console.model.platform import PlatformError
 from console.model.servers.placement import PlacedStore, Placement
+from console.model.servers.state import PdStore, Store
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.tikv.names import guess_role
 from console.tikv.pd_client import PdResponse

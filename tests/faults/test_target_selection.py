@@ -11,8 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
-from console.model.cluster import Cluster, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.servers.state import Store
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
 from tests.support.builders import build_pd_store

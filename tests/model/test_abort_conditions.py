@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster, SourceHealth
 from console.model.injections.abort_conditions import (
     AbortCondition,
     AbortError,
@@ -14,6 +15,8 @@ from console.model.injections.abort_conditions import (
     start_watch,
 )
 from console.model.observation import Reach
+from console.model.servers.regions import Regions
+from console.model.servers.state import Member, Probe, Store
 from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic
 

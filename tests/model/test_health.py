@@ -7,12 +7,13 @@ YELLOW (degraded), RED (quorum lost) or BLIND (the console cannot observe it). T
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Observer, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
 from console.model.health.component_health import Condition, evaluate_member, evaluate_store, list_failing, list_silent
 from console.model.health.membership import is_leftover, list_components
 from console.model.observation import Reach
+from console.model.servers.state import Instance, Member, PdStore, Probe, Store
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

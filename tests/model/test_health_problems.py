@@ -2,11 +2,13 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, list_reasons
 from console.model.health.health_problems import find_health_problems, list_notes
 from console.model.observation import Observation
+from console.model.servers.regions import Regions
+from console.model.servers.state import Instance, Member, PdStore, Store
 from console.monitor.state.fold import fold_all
 from console.util.structs import replace
 from tests.support.builders import build_pd_store

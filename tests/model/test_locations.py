@@ -2,9 +2,10 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, PdStore, Store
+from console.model.cluster import Cluster
 from console.model.servers.domains import find_failed_domain, select_site_labels
 from console.model.servers.locations import list_domains, map_zones
+from console.model.servers.state import Instance, PdStore, Store
 from console.tikv.names import guess_role
 
 

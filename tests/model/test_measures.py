@@ -2,7 +2,8 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Regions, Store, StoreMetrics, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.experiment import Sample, SteadyStateLimits
 from console.model.results.measures import (
     MEASURES_BY_NAME,
@@ -11,6 +12,8 @@ from console.model.results.measures import (
     measure_cluster,
     measure_stores_p99_ms,
 )
+from console.model.servers.regions import Regions
+from console.model.servers.state import Store, StoreMetrics
 from tests.support.builders import build_pd_store, build_traffic
 
 

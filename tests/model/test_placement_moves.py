@@ -2,8 +2,10 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Regions, Store
+from console.model.cluster import Cluster
 from console.model.injections.abort_conditions import start_watch
+from console.model.servers.regions import Regions
+from console.model.servers.state import Store
 from tests.support.builders import build_pd_store
 
 

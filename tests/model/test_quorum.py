@@ -11,7 +11,7 @@ from itertools import combinations
 
 import pytest
 
-from console.model.cluster import Cluster, Contact, Instance, Probe, Store
+from console.model.cluster import Cluster, Contact
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.health_problems import list_notes
@@ -25,6 +25,7 @@ from console.model.health.quorum import (
 )
 from console.model.observation import Observation, Reach
 from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.state import Instance, Probe, Store
 from console.monitor.state.fold import fold_all
 from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace

@@ -12,7 +12,7 @@ from console.extras.watch.alerts.alert import Phase
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
 from console.model.clients.reads import READER
-from console.model.cluster import Cluster, Instance, Probe, SourceHealth
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.component_health import Condition, list_failing, list_unconfirmed
@@ -20,6 +20,7 @@ from console.model.health.quorum import build_quorums
 from console.model.health.reachability import Reachability, evaluate_reachability
 from console.model.observation import DOCKER, Observation, Reach
 from console.model.servers.placement import Placement
+from console.model.servers.state import Instance, Probe
 from console.model.view import Mode, View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.monitor.observe.record import read_record

@@ -2,9 +2,10 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.component_health import evaluate_store
+from console.model.servers.state import Instance, Store
 from console.model.servers.store_return import StoreSigns, find_missing_sign
 from tests.support.builders import build_pd_store
 

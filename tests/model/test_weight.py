@@ -1,8 +1,9 @@
 """Test the target load summary shown before an injection."""
 
-from console.model.cluster import Cluster, Instance, InstanceStats, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.results.measures import describe_load
+from console.model.servers.state import Instance, InstanceStats, Store
 from console.util.structs import replace
 from tests.support.builders import build_pd_store
 

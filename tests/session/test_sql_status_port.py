@@ -7,11 +7,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Probe
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.health.cluster_level import Level, has_lost_sql, list_reasons
 from console.model.observation import Reach
+from console.model.servers.state import Instance, Probe
 from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlGreetings, SqlProbeRound
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status

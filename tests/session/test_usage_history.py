@@ -1,7 +1,8 @@
 """Test the recent usage of a container, as the details screen shows it."""
 
-from console.model.cluster import Cluster, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.servers.state import Instance, InstanceStats
 from console.session.instance_details import MAX_SAMPLES, UsageHistory
 
 MEMORY_BYTES = 256 << 20

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from console.experiments.criterion_metrics import RunMeasures
-from console.model.cluster import PdStore, TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.experiment import Sample
+from console.model.servers.state import PdStore
 from console.storage.drill_attempts import Attempt
 from console.storage.tickets import IncidentSnapshot
 

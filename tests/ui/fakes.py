@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from console.model.checks import CheckResult, CheckStatus
-from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
+from console.model.cluster import Cluster
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level
@@ -11,6 +11,7 @@ from console.model.incidents.diagnosis import DiagnosisStatus
 from console.model.injections.fault_record import FaultRecord, RecordedIncident
 from console.model.result_summary import ResultSummary
 from console.model.results.checklist import Checklist
+from console.model.servers.regions import PdRegion, RegionChange, RegionList
 from console.model.view import (
     Chapter,
     ExperimentEntry,

@@ -5,7 +5,7 @@ import math
 import time
 from dataclasses import dataclass
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
 from console.model.health.cluster_level import Level
 from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus

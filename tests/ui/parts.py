@@ -2,22 +2,13 @@
 
 import math
 
-from console.model.cluster import (
-    Cluster,
-    Instance,
-    InstanceStats,
-    Member,
-    Probe,
-    Regions,
-    SourceHealth,
-    Store,
-    SummaryCounters,
-    TrafficSample,
-    Workload,
-)
+from console.model.clients.workload import SummaryCounters, TrafficSample, Workload
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Param
 from console.model.observation import Reach
+from console.model.servers.regions import Regions
+from console.model.servers.state import Instance, InstanceStats, Member, Probe, Store
 from console.model.view import FaultEntry
 from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic

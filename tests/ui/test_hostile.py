@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.model.cluster import Instance
 from console.model.component import Role
+from console.model.servers.state import Instance
 from console.model.view import ComponentDetails, TimelineEvent, View
 from console.ui.keys import Where
 from console.ui.panes.strip import build_event_line

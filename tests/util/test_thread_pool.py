@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-from console.cli.common import run_async
+from console.cli.running import run_async
 from console.util.revert_priority import prioritize_revert
 from console.util.thread_pool import MAX_THREADS_PER_FUNCTION
 

@@ -8,16 +8,7 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    cluster_options,
-    emit_json,
-    parse_name_list,
-    require_platform,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError, parse_name_list
 from console.cli.options.application_options import (
     ApplicationArgs,
     ApplicationCommand,
@@ -25,9 +16,11 @@ from console.cli.options.application_options import (
     application_options,
     report_unready,
 )
+from console.cli.options.cluster_options import build_options, cluster_options, require_platform
 from console.cli.options.option_groups import ClusterArgs, group_options
 from console.cli.options.scratch import LabArgs, apply_to_simulator, lab_options, open_own_lab
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json
 from console.cli.output.result_output import (
     change_option,
     collect_results,
@@ -37,6 +30,7 @@ from console.cli.output.result_output import (
 )
 from console.cli.output.standard_streams import set_exit_code
 from console.cli.run_harness import require_harness
+from console.cli.running import run_async, run_session
 from console.cli.task_launcher import build_shell_options
 from console.faults.api_version import requests_api_v2
 from console.faults.safety.guard import describe_disarmed

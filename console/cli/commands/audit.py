@@ -11,8 +11,10 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_and_wait, print_table, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_and_wait, print_table
+from console.cli.running import query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.storage import Database
 from console.storage.audit_log import audit as log

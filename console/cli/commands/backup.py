@@ -11,9 +11,11 @@ from pathlib import Path
 import click
 import msgspec
 
-from console.cli.common import CommandError, print_and_wait, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
+from console.cli.output.plain_output import print_and_wait
 from console.cli.output.progress import show_progress
+from console.cli.running import query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.storage import Database

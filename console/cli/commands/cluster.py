@@ -12,25 +12,17 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.cli.common import (
-    ClusterCommand,
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    parse_name_list,
-    require_platform,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError, parse_name_list
 from console.cli.observation import build_unobserved_failure, wait_until_observed
+from console.cli.options.cluster_options import ClusterCommand, build_options, cluster_options, require_platform
 from console.cli.options.load_option import add_load_command, load_option
 from console.cli.options.option_groups import ClusterArgs, group_options
+from console.cli.options.quantities import Seconds
 from console.cli.options.scratch import LabArgs, apply_to_simulator
 from console.cli.output.cluster_result import format_plan, plan_to_data, to_data
 from console.cli.output.help_text import CommandGroup, WholeNumber
 from console.cli.output.live_checklist import LiveChecklist, store_checklist
+from console.cli.output.plain_output import emit_json
 from console.cli.output.result_output import (
     change_option,
     collect_results,
@@ -39,6 +31,7 @@ from console.cli.output.result_output import (
     result_options,
 )
 from console.cli.run_harness import require_harness
+from console.cli.running import run_async, run_session
 from console.cli.task_launcher import build_shell_options
 from console.experiments.runs.harness import RunHarness
 from console.model.checks import CheckStatus

@@ -5,8 +5,9 @@ from pkgutil import resolve_name
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_table
+from console.cli.common import CommandError
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json, print_table
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.monitor.diagnose.signatures import Signature, load_signatures

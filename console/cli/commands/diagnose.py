@@ -6,19 +6,14 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.model_consent import ask_for_consent
 from console.cli.observation import check_answered, wait_for_sql_verdict, wait_until_evaluated, wait_until_observed
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import run_async, run_session
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.exit_codes import ExitCode
 from console.model.health.cluster_level import Level, list_open, list_reasons

@@ -7,9 +7,11 @@ import sys
 
 import click
 
-from console.cli.common import address_option, build_platform_address, emit_json, platform_options, run_async
 from console.cli.console_screen import find_mistake
+from console.cli.options.cluster_options import address_option, build_platform_address, platform_options
+from console.cli.output.plain_output import emit_json
 from console.cli.output.progress import show_progress
+from console.cli.running import run_async
 from console.faults.platform import DoctorCheck, find_platform
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode

@@ -9,9 +9,12 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, Number, emit_json, load_config_file, run_async
+from console.cli.common import CommandError, load_config_file
 from console.cli.options.option_types import UserPath
+from console.cli.options.quantities import Number
 from console.cli.output.help_text import WholeNumber
+from console.cli.output.plain_output import emit_json
+from console.cli.running import run_async
 from console.model.exit_codes import ExitCode
 from console.model.fault_types import FAULTS
 from console.model.observation import LAB

@@ -4,8 +4,10 @@ from typing import Any
 
 import click
 
-from console.cli.common import build_options, cluster_options, emit_json, print_table, run_async, run_session
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import run_async, run_session
 from console.model.exit_codes import ExitCode
 from console.session.options import Options
 lazy from console.model.view import FaultEntry

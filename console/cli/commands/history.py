@@ -5,9 +5,10 @@ from typing import Any
 
 import click
 
-from console.cli.common import CommandError, emit_json, print_table
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.progress import show_progress
 from console.model.consistency import Model, Operation, format_operation_counts
 from console.model.exit_codes import ExitCode

@@ -5,17 +5,12 @@ from typing import NamedTuple
 import click
 import msgspec
 
-from console.cli.common import (
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    run_async,
-    run_session,
-    show_waits,
-)
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
+from console.cli.output.plain_output import emit_json
+from console.cli.running import run_async, run_session, show_waits
 from console.model.consistency import CheckRequest, CheckState, Verdict, format_counts
 from console.model.crash import Crash
 from console.model.exit_codes import ExitCode

@@ -9,19 +9,9 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 import click
 
 from console.cli import abort_monitor
-from console.cli.common import (
-    ClusterCommand,
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    print_wait,
-    read_only_option,
-    run_async,
-    run_session,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import Observer, build_unobserved_failure, wait_until_observed
+from console.cli.options.cluster_options import ClusterCommand, build_options, cluster_options, read_only_option
 from console.cli.options.inject_arguments import (
     InjectArguments,
     find_fault,
@@ -32,8 +22,10 @@ from console.cli.options.inject_arguments import (
     reject_extra_targets,
 )
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
 from console.cli.output.inject_result import find_record, print_injections, print_outcome, print_preview, print_reverts
 from console.cli.output.standard_streams import OutputLostError
+from console.cli.running import print_wait, run_async, run_session, start_session
 from console.faults.preview.expected_effect import needs_rates
 from console.faults.safety import guard
 from console.model.exit_codes import ExitCode

@@ -5,19 +5,18 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import (
     address_option,
     build_platform_address,
-    emit_json,
     group_cluster_options,
     platform_options,
-    print_table,
-    run_async,
 )
 from console.cli.options.option_groups import Callback, ClusterArgs
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.standard_streams import set_exit_code
 from console.cli.output.unattended import replace_lost_watchdogs
+from console.cli.running import run_async
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Outcome, Refusal, Revert
 from console.model.labs.lab_check import NOTHING_OWN, ForeignFault, LabCheck

@@ -4,18 +4,13 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    run_async,
-    run_session,
-    show_waits,
-)
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
 from console.cli.output.help_text import WholeNumber
+from console.cli.output.plain_output import emit_json
+from console.cli.running import run_async, run_session, show_waits
 from console.model.clients.builtin_load import (
     MAX_RATE,
     MIN_RATE,

@@ -11,10 +11,12 @@ from tempfile import TemporaryDirectory
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.result_output import find_route, send_report
+from console.cli.running import query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
 from console.reports.disruption_text import EventReport

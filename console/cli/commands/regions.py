@@ -4,17 +4,12 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import check_answered, wait_until_evaluated, wait_until_observed
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import run_async, run_session
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.health.region_health import RegionHealth, RegionState, describe_other_peers, evaluate_regions

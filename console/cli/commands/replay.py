@@ -5,21 +5,16 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    Number,
-    Seconds,
-    build_options,
-    emit_json,
-    print_table,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.observation import wait_until_observed
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.options.quantities import Number, Seconds
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.progress import show_progress
+from console.cli.running import run_async, run_session
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.session.theme_names import THEME_NAMES

@@ -5,7 +5,7 @@ import sys
 
 import click
 
-from console.cli.common import CommandError, Number, build_options, cluster_options, run_async
+from console.cli.common import CommandError
 from console.cli.console_screen import check_screen_settings, require_terminal, show_console
 from console.cli.options.application_options import (
     ApplicationArgs,
@@ -13,10 +13,13 @@ from console.cli.options.application_options import (
     add_application,
     application_options,
 )
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.load_option import add_load_command, load_option
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Number
 from console.cli.output.help_text import WholeNumber
 from console.cli.output.result_output import send_run_report
+from console.cli.running import run_async
 from console.cli.task_launcher import install_launcher
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode

@@ -5,19 +5,12 @@ from collections.abc import Mapping, Sequence
 import click
 from msgspec import to_builtins
 
-from console.cli.common import (
-    ClusterCommand,
-    CommandError,
-    build_options,
-    cluster_options,
-    emit_json,
-    print_table,
-    query_database,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import check_answered
+from console.cli.options.cluster_options import ClusterCommand, build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import query_database, run_async, run_session
 from console.model.exit_codes import ExitCode
 from console.model.session.session_api import UnavailableError
 from console.session.history.text_search import TextSearch

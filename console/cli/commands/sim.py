@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from console.cli.common import Number
+from console.cli.options.quantities import Number
 from console.cli.output.help_text import WholeNumber
 from console.util.own_process import list_termination_signals
 lazy from console.sim.physics.kernel.kernel import PlantedBug

@@ -5,18 +5,12 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    close_session,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import build_unobserved_failure, wait_until_observed
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import close_session, run_async, start_session
 from console.faults.safety.single_points import SinglePointSearch
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError

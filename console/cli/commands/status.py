@@ -8,7 +8,6 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import Seconds, build_options, cluster_options, emit_json, print_table, run_async, run_session
 from console.cli.observation import (
     MAX_JUDGING_S,
     check_answered,
@@ -18,11 +17,14 @@ from console.cli.observation import (
     wait_until_evaluated,
     wait_until_observed,
 )
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.unattended import replace_lost_watchdogs
 from console.cli.output.wrapped_text import wrap_text
+from console.cli.running import run_async, run_session
 from console.experiments.criteria import take_sample
-from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
 from console.model.health.cluster_level import (
@@ -42,6 +44,7 @@ from console.model.health.component_health import (
 from console.model.health.health_problems import list_notes
 from console.model.incidents.incident import Incident
 from console.model.observation import Reach
+from console.model.servers.state import Store
 from console.model.session.listed_rows import ServiceState
 from console.model.sql.app_traffic import MAX_ROUND_AGE_S
 from console.model.sql.error_codes import describe_error_codes, sum_error_codes

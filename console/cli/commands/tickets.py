@@ -7,9 +7,11 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import query_database, run_async
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 from console.model.incidents.ticket import Ticket, TicketAct, TicketEntry

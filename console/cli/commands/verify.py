@@ -5,9 +5,12 @@ from typing import Any
 
 import click
 
-from console.cli.common import CommandError, build_options, emit_json, query_database, run_async, run_session
+from console.cli.common import CommandError
 from console.cli.observation import wait_until_observed
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.output.plain_output import emit_json
+from console.cli.running import query_database, run_async, run_session
 from console.experiments.runs.verification import (
     check_cluster,
     check_evidence,

@@ -6,7 +6,9 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.cli.common import ClusterCommand, CommandError, Seconds
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import ClusterCommand
+from console.cli.options.quantities import Seconds
 from console.model.exit_codes import ExitCode
 from console.settings import MAX_APP_TIMEOUT_S, MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
 from console.util.structs import replace

@@ -4,10 +4,8 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from console.cli.common import (
-    CommandError,
-    list_platform_options,
-)
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import list_platform_options
 from console.model.exit_codes import ExitCode
 from console.model.fault import (
     Fault,

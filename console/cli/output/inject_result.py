@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from console.cli.commands.injections import format_outcome, to_data
-from console.cli.common import emit_json
+from console.cli.output.plain_output import emit_json
 from console.model.component import format_names
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Preview, Revert

@@ -11,7 +11,7 @@ from console.model.fault import LIVE_CONDITION
 from console.settings import get_state_dir
 from console.util.data_folder import BACKLOG_FOLDER, DATABASE_FILE
 from console.util.safe_output import clean_line
-lazy from console.cli.common import run_async
+lazy from console.cli.running import run_async
 lazy from console.session.crash_recovery.unattended import attend_faults
 lazy from console.storage import StorageError
 

@@ -7,7 +7,6 @@ from statistics import linear_regression
 from string.templatelib import Template
 from typing import NamedTuple
 
-from console.model.cluster import Store
 from console.model.component import Role, natural_sort_key
 from console.model.health.cluster_level import count_well
 from console.model.health.component_health import Condition, evaluate_components
@@ -15,6 +14,7 @@ from console.model.health.membership import list_components
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.incidents.diagnosis import SuggestedAction
 from console.model.servers.placement import Placement
+from console.model.servers.state import Store
 from console.storage import StorageError, runs, watch_log
 from console.storage.watch_log import StoreSpace
 from console.util.formatting import join_words, pluralize

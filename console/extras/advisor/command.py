@@ -12,20 +12,14 @@ from pathlib import Path
 import click
 from msgspec import Struct, to_builtins
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    close_session,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.model_consent import ask_for_consent
 from console.cli.observation import wait_until_observed
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import close_session, run_async, start_session
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
 from console.extras.advisor.live_facts import PERCENTILE_WORDS

@@ -3,7 +3,6 @@
 import re
 from string.templatelib import Template
 
-from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
 from console.model.fault import Injection
 from console.model.health.cluster_level import Level, count_well, list_reasons
@@ -12,6 +11,7 @@ from console.model.health.membership import list_components
 from console.model.incidents.diagnosis import Diagnosis, SuggestedAction, format_confidence
 from console.model.incidents.incident import Incident
 from console.model.results.measures import MEASURES_BY_NAME, find_last_interval, measure_stores_p99_ms
+from console.model.servers.state import Probe, Store
 from console.model.view import View
 from console.util.formatting import pluralize
 from console.util.markdown import build_indented_code, build_list, join_blocks

@@ -7,16 +7,11 @@ import click
 from msgspec import to_builtins
 
 from console.cli.commands.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
-from console.cli.common import (
-    CommandError,
-    emit_json,
-    load_config_file,
-    print_table,
-    query_database,
-    run_async,
-)
+from console.cli.common import CommandError, load_config_file
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.progress import show_progress
+from console.cli.running import query_database, run_async
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.session.listed_rows import TrialOutcome

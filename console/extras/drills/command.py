@@ -11,20 +11,14 @@ import click
 from msgspec import to_builtins
 
 from console.cli.commands.completion import DRILL, DRILL_OR_ALL
-from console.cli.common import (
-    CommandError,
-    build_not_found_failure,
-    build_options,
-    emit_json,
-    print_table,
-    query_database,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError, build_not_found_failure
 from console.cli.console_screen import require_terminal, show_console
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import FREE_TEXT, UserPath
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import query_database, run_async, start_session
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score

@@ -7,11 +7,13 @@ from typing import NamedTuple
 import click
 from msgspec import Struct
 
-from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.model_consent import ask_for_consent
 from console.cli.options.option_groups import Callback, add_options, group_options
 from console.cli.options.option_types import FREE_TEXT, UserPath
 from console.cli.output.help_text import CommandGroup
+from console.cli.output.plain_output import emit_json
+from console.cli.running import query_database, run_async
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
 from console.extras.synthesis.claim import Claim, Contradiction
 from console.extras.synthesis.decision_graph import NotDrawnError

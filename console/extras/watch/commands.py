@@ -6,21 +6,13 @@ import time
 import click
 from msgspec import to_builtins
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    close_session,
-    cluster_options,
-    emit_json,
-    load_config_file,
-    print_table,
-    query_database,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError, load_config_file
+from console.cli.options.cluster_options import build_options, cluster_options
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.result_output import find_route
+from console.cli.running import close_session, query_database, run_async, start_session
 from console.extras.watch.chat import discord
 from console.extras.watch.chat.discord import build_registration
 from console.extras.watch.chat.slash_commands import build_commands

@@ -2,12 +2,13 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from console.model.cluster import Cluster, Instance
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.servers.domains import PATH_SEPARATOR, Domain, DomainType, normalize_domain_name
 from console.model.servers.failure_domains import FailureDomain, list_failure_domains
 from console.model.servers.locations import list_domains, map_locations
 from console.model.servers.placement import Placement
+from console.model.servers.state import Instance
 
 
 def list_all_site_levels(cluster: Cluster, placement: Placement) -> list[list[Domain]]:

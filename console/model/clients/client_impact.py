@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 
 

@@ -4,10 +4,11 @@ from collections.abc import Sequence, Set
 from enum import StrEnum
 from typing import NamedTuple
 
-from console.model.cluster import Cluster, Store, is_instance_source
+from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.incidents.incident import Incident
+from console.model.servers.state import Store
 from console.model.vocabulary import Trait
 
 from .component_health import (

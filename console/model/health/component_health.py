@@ -14,11 +14,12 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.model.cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, VOTING_ROLES, Role
 from console.model.crash import EndReason
 from console.model.labeled_enum import LabeledEnum
 from console.model.observation import Reach
+from console.model.servers.state import MISSES_UNTIL_LOST, PdStore, Probe, Store
 from console.model.servers.store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 from .health_problems import is_joining, is_leaving, is_tombstone

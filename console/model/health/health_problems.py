@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from console.model.cluster import Cluster, Instance, PdStore
+from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
+from console.model.servers.state import Instance, PdStore
 from console.model.servers.store_return import SERVING_STATES
 from console.model.sql.sql_evidence import describe_login_problem
 from console.util.quantity import format_size, parse_size

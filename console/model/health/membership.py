@@ -2,8 +2,9 @@
 
 from functools import lru_cache
 
-from console.model.cluster import Cluster, PdStore
+from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
+from console.model.servers.state import PdStore
 
 from .health_problems import is_tombstone
 

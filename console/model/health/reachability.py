@@ -8,9 +8,10 @@ status port of a TiDB server.
 
 from enum import Enum, auto
 
-from console.model.cluster import Cluster, PdStore, Probe
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.observation import Reach
+from console.model.servers.state import PdStore, Probe
 
 from .membership import list_components
 

@@ -5,9 +5,11 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, PdRegion, PdStore, RegionList
+from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.labeled_enum import LabeledEnum
+from console.model.servers.regions import PdRegion, RegionList
+from console.model.servers.state import PdStore
 
 from .component_health import is_unable_to_lead
 from .quorum import count_tolerated_losses

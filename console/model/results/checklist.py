@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from console.model.advice import Advice
 from console.model.checks import DATA_CHECK, CheckResult, CheckStatus, Duration, merge_results
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.fault import Outcome
 from console.model.impact_periods import ImpactPeriod, Source
 from console.model.labeled_enum import LabeledEnum

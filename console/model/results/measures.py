@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from console.model.clients.traffic_source import find_traffic_source
-from console.model.cluster import Cluster, Store, TrafficSample, is_instance_source
+from console.model.clients.workload import TrafficSample
+from console.model.cluster import Cluster, is_instance_source
 from console.model.component import Role
 from console.model.health.cluster_level import count_well
 from console.model.health.component_health import is_unable_to_lead, list_failing
 from console.model.health.membership import has_votes
+from console.model.servers.state import Store
 from console.util.formatting import format_quantity
 lazy from console.model.experiment import Sample, SteadyStateLimits
 

@@ -4,8 +4,9 @@ import math
 from collections.abc import Container
 from typing import ClassVar, Protocol
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.incidents.incident import DetectionSource, Finding
+from console.model.servers.state import StoreMetrics
 from console.model.sql.sql_evidence import SqlRates
 from console.model.vocabulary import FaultType, Symptom, Trait
 from console.util.structs import replace

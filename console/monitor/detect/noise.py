@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 from enum import Enum
 from functools import cached_property
 
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.health.cluster_level import is_cluster_unreachable, is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.health.reachability import (
@@ -16,6 +16,7 @@ from console.model.health.reachability import (
 )
 from console.model.incidents.incident import Finding
 from console.model.observation import Reach
+from console.model.servers.state import Probe
 from console.model.vocabulary import Symptom, Trait
 from console.monitor.detect.cpu_saturation import find_busy_stores, find_saturated_servers, has_load_surged
 from console.monitor.state.pd import OLD_HEARTBEATS_S, has_current_leader_response

@@ -7,9 +7,10 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, Instance
+from console.model.cluster import Cluster
 from console.model.platform import DEFAULT_PLATFORM, load_traits
 from console.model.servers.pd_endpoint import PdEndpoint
+from console.model.servers.state import Instance
 from console.tikv.pd_curl import format_pd_curl
 
 from .signatures import PD_METHODS, Signature

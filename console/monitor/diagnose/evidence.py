@@ -5,12 +5,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from statistics import fmean, median, pstdev
 
-from console.model.cluster import Cluster, Store, format_source
+from console.model.cluster import Cluster, format_source
 from console.model.component import Role
 from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import evaluate_component, is_waiting_for_scrape
 from console.model.incidents.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
+from console.model.servers.state import Store
 from console.model.vocabulary import Symptom, Trait, list_symptoms
 from console.monitor.detect.cause import SHORT_S, STARTING_SYMPTOMS
 from console.monitor.detect.detectors.instances import RESTART_S

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactType, Source
 from console.model.sql.error_codes import ErrorCodes, count_errors
 from console.util.structs import replace

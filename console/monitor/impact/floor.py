@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from statistics import fmean, median
 
-from console.model.cluster import AppLoads, Outage, OutageState, TrafficSample, Workload
+from console.model.clients.workload import AppLoads, Outage, OutageState, TrafficSample, Workload
 from console.model.impact_periods import Source
 from console.model.sql.app_traffic import SLOW_POLL_S
 from console.util.structs import replace

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 from console.model.sql.error_codes import ErrorCodes, count_errors, sum_error_codes
 

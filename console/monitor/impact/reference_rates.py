@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from statistics import median
 
 from console.model.application import Period
-from console.model.cluster import Cluster, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.experiment import Sample
 from console.util.finite_number import parse_int
 

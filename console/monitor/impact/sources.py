@@ -13,7 +13,7 @@ from statistics import median_low
 
 from console.model.application import ApplicationState, Period
 from console.model.clients.reads import ReadRound
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import Source, clip_periods, merge_periods
 from console.util.structs import replace
 

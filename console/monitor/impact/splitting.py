@@ -5,7 +5,7 @@ from statistics import fmean, median
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source, clip_periods
 from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.util.structs import replace

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.model.load_tool import ToolDowntime
 from console.model.sql.error_codes import count_errors

@@ -8,7 +8,7 @@ from operator import attrgetter
 from console.model.application import PROBES_PER_S, ApplicationState, Period
 from console.model.clients.client_impact import Measurement
 from console.model.clients.reads import ReadRound
-from console.model.cluster import Outage, OutageState, TrafficSample
+from console.model.clients.workload import Outage, OutageState, TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.error_codes import count_errors
 from console.monitor.impact.probe_errors import ProbeCounts, discount_baseline_errors

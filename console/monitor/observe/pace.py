@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from enum import Enum, IntEnum, auto
 from typing import Any, NamedTuple
 
-from console.model.cluster import MISSES_UNTIL_LOST
+from console.model.servers.state import MISSES_UNTIL_LOST
 from console.tikv.deadlines import Deadlines
 from console.util.own_process import BEAT_S
 

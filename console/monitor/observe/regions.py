@@ -4,8 +4,8 @@ from collections.abc import Awaitable
 from http import HTTPStatus
 from typing import Any, Protocol
 
-from console.model.cluster import REGION_LIST_KIND
 from console.model.observation import Observation
+from console.model.servers.regions import REGION_LIST_KIND
 from console.tikv.pd_client import BAD_ANSWER, PdResponse
 from console.tikv.pd_responses import ResponseError, reduce_count
 from console.tikv.region_responses import list_hot_regions, map_operators, reduce_region, reduce_region_rows

@@ -6,11 +6,12 @@ from typing import Any
 import msgspec
 
 from console.model.clients.builtin_load import is_load_run
-from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.crash import Crash, CrashLog
 from console.model.observation import Observation, read_network_event
 from console.model.servers.domains import select_site_labels
+from console.model.servers.state import EngineEvent, Instance, InstanceStats
 from console.tikv.address import get_host
 from console.tikv.names import extract_service_name, guess_role
 from console.util.finite_number import read_finite

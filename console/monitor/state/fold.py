@@ -11,12 +11,10 @@ from console.model.cluster import (
     BUSY_PRESSURE,
     CLIENT_USE_KIND,
     PATH_KIND,
-    REGION_LIST_KIND,
     SQL_METRICS_KIND,
     SQL_SERVERS_KIND,
     Cluster,
     SourceHealth,
-    Store,
 )
 from console.model.component import PLAIN_ROLES, Role
 from console.model.consistency import CheckState, Verdict
@@ -39,6 +37,8 @@ from console.model.observation import (
     Reach,
 )
 from console.model.platform import PLATFORM_BY_SOURCE
+from console.model.servers.regions import REGION_LIST_KIND
+from console.model.servers.state import Store
 from console.model.sql.app_traffic import APPS_KIND
 from console.model.sql.sql_evidence import GREETINGS_KIND, INSPECTION_KIND, LOGIN_KIND, PROBE_KIND, SQL_MONITOR
 from console.monitor.impact.floor import update_outages

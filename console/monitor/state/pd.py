@@ -9,10 +9,12 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any
 
-from console.model.cluster import Cluster, Member, PdRegion, RegionChange, RegionList, Regions
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.membership import is_in_other_cluster
 from console.model.observation import HttpResponse, Observation, Reach
+from console.model.servers.regions import PdRegion, RegionChange, RegionList, Regions
+from console.model.servers.state import Member
 from console.tikv.address import find_component_at
 from console.util.finite_number import parse_int
 from console.util.input import caps

@@ -5,11 +5,12 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import Observation, Reach
 from console.model.servers.domains import select_site_labels
+from console.model.servers.state import PdStore, Store
 from console.tikv.address import AddressBook, name_by_address, replace_shared_names
 from console.tikv.pd_responses import find_superseded
 from console.util.finite_number import parse_int

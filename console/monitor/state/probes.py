@@ -1,12 +1,8 @@
 """Folds probe responses into the `Probe` state of each endpoint."""
 
-from console.model.cluster import (
-    NEVER_PROBED,
-    Cluster,
-    Contact,
-    Probe,
-)
+from console.model.cluster import Cluster, Contact
 from console.model.observation import HttpResponse, Observation, Reach
+from console.model.servers.state import NEVER_PROBED, Probe
 from console.util.structs import replace
 
 # Assumed duration of a timed-out request if the recording has none (docs/reference/recording-format.md).

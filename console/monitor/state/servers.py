@@ -3,14 +3,10 @@
 from collections import Counter
 from collections.abc import Mapping
 
-from console.model.cluster import (
-    Cluster,
-    SqlServer,
-    Store,
-    StoreMetrics,
-)
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.observation import HttpResponse, Observation, Reach
+from console.model.servers.state import SqlServer, Store, StoreMetrics
 from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
 from console.util.input import caps

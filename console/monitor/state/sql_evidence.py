@@ -2,8 +2,9 @@
 
 import msgspec
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.observation import Observation
+from console.model.servers.state import StoreMetrics
 from console.model.sql.sql_evidence import (
     MAX_PROBLEM_LENGTH,
     MIN_SUSTAINED_SAMPLES,

@@ -5,7 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import click
 
-from console.cli.common import CommandError, Seconds, load_config_file, run_async
+from console.cli.common import CommandError, load_config_file
+from console.cli.options.quantities import Seconds
 from console.cli.options.scratch import (
     LabArgs,
     build_progress_printer,
@@ -14,6 +15,7 @@ from console.cli.options.scratch import (
     remove_scratch_labs,
     start_kept_lab,
 )
+from console.cli.running import run_async
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec

@@ -6,8 +6,10 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
-from console.cli.common import CommandError, build_options, close_session, start_session
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.running import close_session, start_session
 from console.faults.lab import read_loop_time
 from console.faults.safety.write_consent import Writer, request_consent
 from console.faults.scratch.host import ProgressListener

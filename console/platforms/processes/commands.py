@@ -4,14 +4,10 @@ import sys
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    build_platform_address,
-    emit_json,
-    platform_options,
-    query_database,
-    run_async,
-)
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_platform_address, platform_options
+from console.cli.output.plain_output import emit_json
+from console.cli.running import query_database, run_async
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError

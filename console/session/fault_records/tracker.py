@@ -15,13 +15,14 @@ from typing import NamedTuple
 
 from console.model.clients.client_impact import ClientImpact
 from console.model.clients.impact_summary import ImpactSummary
-from console.model.cluster import Cluster, RegionList
+from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.fault import Injection, Outcome, group_by_request
 from console.model.impact_periods import ImpactType
 from console.model.incidents.diagnosis import DiagnosisRun
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord, RecordedIncident, list_injected_spans
+from console.model.servers.regions import RegionList
 from console.model.session.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
 from console.monitor.diagnose.pipeline import DiagnosedIncident
 from console.monitor.impact.attribution import FaultSpan, is_settled, summarize_faults

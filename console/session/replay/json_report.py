@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from statistics import median
 from typing import Any
 
-from console.model.cluster import Workload
+from console.model.clients.workload import Workload
 from console.model.incidents.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.incidents.incident import DetectionSource
 from console.model.observation import LAB, Observation

@@ -15,7 +15,7 @@ from statistics import fmean, median
 
 from msgspec import Struct
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.fault_types import LOAD_FAULTS
 from console.model.observation import Observation
 from console.model.vocabulary import FaultType

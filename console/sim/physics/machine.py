@@ -1,5 +1,6 @@
 """The simulated host environment that programs in containers act on, including files and cgroups."""
 
+import re
 from collections.abc import Callable, Sequence
 
 from console.sim.physics.client.pd_client import PdConnection
@@ -7,12 +8,13 @@ from console.sim.physics.client.routes import Routes
 from console.sim.physics.client.workload import SimWorkload
 from console.sim.physics.client.ycsb_process import LoadProcess
 from console.sim.physics.engine.calls import EngineCalls
-from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.engine.containers import ContainerLimits, ContainerProcess, Image, SimContainer
 from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.engine.networks import NetworkCalls
 from console.sim.physics.engine.usage import ContainerUsage
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric
+from console.sim.physics.network.netns import Netns
 from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx_rules import parse_throttle
@@ -21,6 +23,7 @@ from console.sim.physics.sql.layer import SqlLayer
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.raw_data import RawData
 from console.sim.physics.store.service import ServiceModel
+from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import StoreNode
 
 from .kernel.kernel import ClusterSpec
@@ -67,6 +70,44 @@ class Machine:
         )
         self.load.workload = self.workload
         self.load.pd = self.pd
+        self.inspections = Inspections()
+
+    @property
+    def now(self) -> float:
+        """Seconds since the simulation started."""
+        return self.kernel.now
+
+    def register_container(
+        self,
+        name: str,
+        image: Image,
+        labels: dict[str, str],
+        limits: ContainerLimits,
+        process: ContainerProcess,
+        kind: str,
+    ) -> SimContainer:
+        container = SimContainer(
+            id=self.engine.new_id(),
+            name=name,
+            image=image,
+            created=self.now,
+            labels=labels,
+            process=process,
+            netns=Netns(self.kernel.note_change),
+            limits=limits,
+        )
+        container.hostname = container.id[:12]
+        self.engine.containers[container.id] = container
+        self.usages[container.id] = ContainerUsage(self.kernel, container, kind)
+        return container
+
+    def spread_containers(self, host_count: int) -> list[str]:
+        """Assign containers to hosts round-robin, by the number that ends the service name, and return the hosts."""
+        hosts = [f"host{n}" for n in range(1, host_count + 1)] if host_count > 1 else [""]  # A single host has no name.
+        for container in self.engine.containers.values():
+            match = re.search(r"\d+$", container.service)
+            container.host = hosts[int(match[0]) % host_count if match else 0]
+        return hosts
 
     def find_store(self, container: SimContainer) -> StoreNode | None:
         """Return the store that runs in a container, or whose volumes a helper container shares, or None."""

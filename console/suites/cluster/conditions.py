@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.model.checks import CheckResult, CheckStatus
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.monitor.impact.baseline import measure_deviation
 from console.monitor.impact.impact_text import round_rate
 from console.monitor.impact.thresholds import BASELINE_S, DEGRADED_SHARE, MIN_STEADY_OPS

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap, measure_slow_tail, merge_periods
 from console.model.sql.error_codes import count_errors, sum_error_codes
 from console.monitor.impact.attribution import summarize_span

@@ -2,7 +2,8 @@
 
 from collections.abc import Collection, Iterable
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
+from console.model.servers.state import StoreMetrics
 from console.ui.formatting import format_count, format_milliseconds, round_to_two_digits, shorten_number
 
 MIN_SHOWN_MS = 0.1

@@ -4,7 +4,8 @@ from enum import StrEnum
 from itertools import takewhile
 from typing import NamedTuple
 
-from console.model.cluster import AppLoad, Cluster
+from console.model.clients.workload import AppLoad
+from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.health.cluster_level import has_lost_sql
 from console.model.impact_periods import ImpactType

@@ -4,7 +4,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from console.model.cluster import AppLoads, TrafficSample
+from console.model.clients.workload import AppLoads, TrafficSample
 from console.model.sql.app_traffic import SLOW_POLL_S
 from console.ui.styled_text import Line, Span, merge_spans
 from console.ui.widgets.chart import BLOCK_GLYPHS

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from console.model.clients.traffic_source import has_tidb
-from console.model.cluster import AppLoad
+from console.model.clients.workload import AppLoad
 from console.model.view import View
 from console.monitor.impact.apps.app_state import find_monitoring_problem, measure_downtime
 from console.ui.formatting import round_to_two_digits, shorten_number

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from console.model.cluster import Cluster, PdRegion
+from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.health.health_problems import is_tombstone
 from console.model.health.region_health import (
@@ -15,6 +15,7 @@ from console.model.health.region_health import (
     is_list_current,
     name_store,
 )
+from console.model.servers.regions import PdRegion
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.tikv.region_responses import format_key

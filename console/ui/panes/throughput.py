@@ -3,7 +3,8 @@
 from collections import deque
 
 from console.model.clients.reads import ReadRound
-from console.model.cluster import Cluster, TrafficSample
+from console.model.clients.workload import TrafficSample
+from console.model.cluster import Cluster
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.impact_periods import ImpactType, Source
 from console.model.injections.fault_record import align_periods

@@ -4,12 +4,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import NamedTuple
 
-from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, format_source
+from console.model.cluster import Cluster, format_source
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
 from console.model.observation import Reach
 from console.model.servers.locations import map_platform_zones
+from console.model.servers.state import Instance, Member, PdStore, Probe, Store
 from console.model.view import View
 from console.monitor.impact.cluster_status import build_cluster_status
 from console.tikv.names import find_role

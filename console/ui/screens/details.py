@@ -7,8 +7,9 @@ from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.cluster import Instance, PdStore, Probe, format_source
+from console.model.cluster import format_source
 from console.model.health.membership import list_plain_servers
+from console.model.servers.state import Instance, PdStore, Probe
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW

@@ -4,7 +4,7 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source
 from console.monitor.impact.thresholds import CATCH_UP_S, DEGRADED_SHARE
 from console.ui.formatting import round_to_two_digits

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.ui.formatting import format_clock
 from console.ui.styled_text import Span
 

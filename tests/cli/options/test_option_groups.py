@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import click
 import pytest
 
-from console.cli.common import cluster_options, list_platform_options
 from console.cli.main import cli
 from console.cli.options.application_options import ApplicationArgs, ApplicationCommand, application_options
+from console.cli.options.cluster_options import cluster_options, list_platform_options
 from console.cli.options.option_groups import ClusterArgs
 
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from console.cli.common import CommandError, read_simulated_size
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import read_simulated_size
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from console.cli.common import CommandError, build_options
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import ClusterArgs
 
 

@@ -11,10 +11,12 @@ import pytest
 from console.cli.impact_waits import has_sql_baseline
 from console.cli.output.watched_impact import impact_to_data, list_impact_lines
 from console.model.clients.impact_summary import ImpactSummary
-from console.model.cluster import AppLoad, AppLoads, Cluster, SqlServer
+from console.model.clients.workload import AppLoad, AppLoads
+from console.model.cluster import Cluster
 from console.model.fault import Injection, Target
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.injections.fault_record import FaultRecord
+from console.model.servers.state import SqlServer
 from console.session.fault_records.disruptions import HIDDEN_REQUESTS
 from console.session.sql_monitor import NO_PASSWORD
 from console.ui.host import BLANK_VIEW

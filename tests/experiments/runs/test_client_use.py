@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from console.cli.common import run_session
+from console.cli.running import run_session
 from console.experiments.client_evidence import check_workload_use
 from console.experiments.runs import request_meter
 from console.experiments.runs.client_use import observe_application, start_load_tool

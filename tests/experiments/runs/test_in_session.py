@@ -14,9 +14,10 @@ import pytest
 from console.experiments.run_state import RunState
 from console.experiments.runs import experiment as running
 from console.experiments.runs.in_session import LibraryExperiments, install_experiments
-from console.model.cluster import Cluster, Regions
+from console.model.cluster import Cluster
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
 from console.model.fault import Outcome
+from console.model.servers.regions import Regions
 from console.model.session.session_api import RefusedError
 from console.session.live import Session
 from console.storage import Database, StorageError

@@ -13,10 +13,12 @@ from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.runs.run_files import write_run_files
 from console.experiments.runs.verification import REPORT_FILES, check_cluster, check_evidence, find_errors, to_data
 from console.model.checks import CheckResult, CheckStatus
-from console.model.cluster import Cluster, Member, Probe, Regions, Store
+from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
+from console.model.servers.regions import Regions
+from console.model.servers.state import Member, Probe, Store
 from console.platforms.docker.lab import _parse_time
 from console.storage import Database, runs, started_runs
 from console.storage.audit_log import audit

@@ -8,10 +8,11 @@ import pytest
 
 from console.faults.preview.expected_clients import predict_client_impact
 from console.faults.safety.guard import GuardInput
-from console.model.cluster import Cluster, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.fault import Availability, Effect
 from console.model.fault_types import FAULTS
 from console.model.servers.election_settings import PD_ELECTION_PART, RAFT_FIGURES
+from console.model.servers.state import Store, StoreMetrics
 from console.util.structs import replace
 from tests.faults.containers import SERVICE_NAMES, build_container
 from tests.support.builders import build_pd_store

@@ -2,8 +2,9 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.servers.state import Instance, InstanceStats
 from tests.faults.fixtures import KINDS
 
 BANDWIDTH = KINDS["bandwidth"]

@@ -6,9 +6,10 @@ import pytest
 
 from console.faults.lab import Lab
 from console.faults.revert.revert_procedure import RevertPace
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest, Outcome
 from console.model.observation import Reach
+from console.model.servers.state import Probe
 from console.util.structs import replace
 from tests.faults.fixtures import InjectorFactory, build_monitored_cluster
 

@@ -15,7 +15,7 @@ from console.faults.safety.guard import (
     is_over_limit,
     may_be_allowed_soon,
 )
-from console.model.cluster import Cluster, Contact, Instance, Member, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Contact, SourceHealth
 from console.model.fault import (
     Availability,
     Effect,
@@ -28,6 +28,7 @@ from console.model.fault import (
 from console.model.labs.lab_check import ForeignFault
 from console.model.observation import Reach
 from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.state import Instance, Member, Probe, Store
 from console.monitor.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 import pytest
 
 from console.faults.safety.single_points import SinglePoint, SinglePointSearch
-from console.model.cluster import Cluster, Instance
+from console.model.cluster import Cluster
 from console.model.servers.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
+from console.model.servers.state import Instance
 from console.platforms.docker.lab import DockerLab
 from console.tikv.names import guess_role
 from console.tikv.pd_responses import reduce_labels

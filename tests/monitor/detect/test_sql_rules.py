@@ -5,7 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from console.model.cluster import AppLoads, Cluster
+from console.model.clients.workload import AppLoads
+from console.model.cluster import Cluster
 from console.model.sql.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound, SqlSample
 from console.monitor.detect.detectors.sql import SqlTrafficDetector
 from console.monitor.detect.sql_rules import is_endpoint_failing

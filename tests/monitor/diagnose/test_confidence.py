@@ -2,11 +2,12 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Probe, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.incidents.diagnosis import Hypothesis
 from console.model.incidents.incident import Incident
 from console.model.observation import Observation
+from console.model.servers.state import Instance, Probe, Store
 from console.monitor.diagnose.confidence import is_established
 from console.monitor.diagnose.evidence import Evidence, gather_evidence
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

@@ -5,11 +5,13 @@ A clue is a fact that the diagnosis rules weigh. Findings last from `INCIDENT_ST
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Probe, Store, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.crash import EndReason
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
+from console.model.servers.state import Instance, Probe, Store
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.evidence import Evidence, gather_evidence
 from console.monitor.diagnose.signatures import Clue

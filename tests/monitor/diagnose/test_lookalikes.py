@@ -2,10 +2,11 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.incidents.diagnosis import Diagnosis, Hypothesis
 from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.servers.state import Instance, Store
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.diagnose.confidence import find_lookalike, may_replace
 from console.monitor.diagnose.evidence import Evidence

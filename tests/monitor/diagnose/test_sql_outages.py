@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from console.model.cluster import Cluster, Observer, Store
+from console.model.cluster import Cluster, Observer
 from console.model.observation import Observation
+from console.model.servers.state import Store
 from console.model.sql.sql_evidence import SQL_MONITOR, ConnectResult, SqlEvidence, SqlRates, SqlSample
 from console.monitor.detect.cpu_saturation import find_saturated_servers
 from console.monitor.diagnose.pipeline import DiagnosisPipeline

@@ -8,7 +8,8 @@ from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.clients.reads import READER
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.state import fold

@@ -12,7 +12,8 @@ import pytest
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.observation import Observation
 from console.model.sql.app_traffic import APPS_KIND, AppCounts, AppRound

@@ -9,7 +9,8 @@ from statistics import median
 import pytest
 
 from console.model.application import Period
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType
 from console.monitor.impact.attribution import summarize_span
 from tests.support.builders import build_traffic

@@ -15,10 +15,12 @@ import random
 import pytest
 
 from console.model.application import Period
-from console.model.cluster import Cluster, SqlServer, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType, Source
 from console.model.incidents.incident import Incident
 from console.model.injections.fault_record import FaultRecord
+from console.model.servers.state import SqlServer
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.baseline import Baseline, RatedSample
 from console.monitor.impact.classifier import classify_samples

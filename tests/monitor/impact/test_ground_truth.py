@@ -7,10 +7,11 @@ client log, and `READER` is the channel for read probes.
 import pytest
 
 from console.model.clients.reads import READER
-from console.model.cluster import Cluster, SqlServer
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault_types import FAULTS
 from console.model.impact_periods import ImpactType, measure_overlap, merge_periods
+from console.model.servers.state import SqlServer
 from console.monitor.impact.attribution import FaultSpan, summarize_faults
 from console.monitor.state import fold
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

@@ -8,7 +8,8 @@ import pytest
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactType
 from console.monitor.impact import tracks
 from console.monitor.impact.floor import update_outages

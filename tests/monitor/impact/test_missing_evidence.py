@@ -13,9 +13,10 @@ from console.experiments.criterion_metrics import RunMeasures
 from console.model.application import Period
 from console.model.clients.impact_summary import ImpactSummary
 from console.model.clients.reads import READER
-from console.model.cluster import Cluster, SqlServer
+from console.model.cluster import Cluster
 from console.model.injections.fault_record import FaultRecord
 from console.model.observation import YCSB, Observation
+from console.model.servers.state import SqlServer
 from console.monitor.impact.attribution import summarize_span
 from console.monitor.impact.impact_text import summarize_impact
 from console.monitor.impact.thresholds import MIN_MISSED_S

@@ -9,7 +9,8 @@ import re
 import pytest
 
 from console.model.clients.reads import OwnReads, ReadRound
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.observation import CHECK, YCSB, Observation
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.impact.impact_text import NOT_MEASURED, describe_impact, summarize_impact

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from console.model.cluster import StoreMetrics
 from console.model.component import Role
 from console.model.observation import Observation
+from console.model.servers.state import StoreMetrics
 from console.model.sql.sql_evidence import SqlEvidence
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.pace import Pace

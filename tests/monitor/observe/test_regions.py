@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.model.cluster import REGION_LIST_KIND, Cluster, RegionChange
+from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest
 from console.model.health.region_health import RegionState, evaluate_regions
 from console.model.observation import Observation
+from console.model.servers.regions import REGION_LIST_KIND, RegionChange
 from console.monitor.observe.clock import Clock
 from console.monitor.observe.regions import RegionSource
 from console.monitor.state.fold import fold, fold_all

@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.observation import HttpResponse, Observation, Reach
 from console.monitor.observe.record import read_record
 from console.monitor.state import fold, fold_all

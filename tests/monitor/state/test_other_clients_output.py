@@ -2,7 +2,8 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.observation import YCSB, Observation
 from console.monitor.state.client_metrics.workload import fold_line
 

@@ -5,13 +5,14 @@ from typing import Any
 
 import pytest
 
-from console.model.cluster import Cluster, SqlServer
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.cluster_level import list_reasons
 from console.model.health.component_health import evaluate_components
 from console.model.health.health_problems import list_notes
 from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
 from console.model.results.measures import measure_cluster
+from console.model.servers.state import SqlServer
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.tidb_metrics import reduce_sql_metrics
 from console.monitor.state.client_metrics.builtin_load import is_serving_load

@@ -2,8 +2,9 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.observation import Observation
+from console.model.servers.state import Store, StoreMetrics
 from console.monitor.state.fold import fold_all
 from console.platforms.docker.lab_readiness import LabStage, find_wait, list_idle_stores
 from tests.monitor.detect.builders import Stream

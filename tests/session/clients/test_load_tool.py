@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from console.cli.common import run_session
+from console.cli.running import run_session
 from console.model.exit_codes import ExitCode
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode

@@ -5,8 +5,10 @@ A client is stuck if it stays below 20% of its throughput from before the fault.
 
 import pytest
 
-from console.model.cluster import ClientErrorBurst, Cluster, Probe, Store, Workload
+from console.model.clients.workload import ClientErrorBurst, Workload
+from console.model.cluster import Cluster
 from console.model.observation import Reach
+from console.model.servers.state import Probe, Store
 from console.model.vocabulary import ClientErrorKind
 from console.session.clients.stuck_client import is_client_stuck, lacks_connection
 from console.util.structs import replace

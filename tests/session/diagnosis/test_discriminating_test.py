@@ -4,8 +4,9 @@ import socket
 
 import pytest
 
-from console.model.cluster import Cluster, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.incidents.diagnosis import Ambiguity
+from console.model.servers.state import Store, StoreMetrics
 from console.model.view import ComponentDetails
 from console.monitor.observe.addresses import ComponentAddresses
 from console.session.diagnosis.deciding_tests import PORT_REQUESTS, run_deciding_test

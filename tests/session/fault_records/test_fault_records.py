@@ -10,7 +10,7 @@ import pytest
 
 from console.model.clients.client_impact import ClientImpact
 from console.model.clients.impact_summary import ImpactSummary
-from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
 from console.model.fault import Injection, InjectionState, Target
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
@@ -18,6 +18,7 @@ from console.model.incidents.diagnosis import Diagnosis, DiagnosisRun, Diagnosis
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.injections.fault_record import FaultRecord
 from console.model.observation import CONSOLE, Observation
+from console.model.servers.state import EngineEvent, Instance
 from console.model.session.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
 from console.model.vocabulary import FaultType, Symptom

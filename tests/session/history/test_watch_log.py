@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from typing import cast
 from unittest import mock
 
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.view import Mode
 from console.session.history.watch_log import WatchLog
 from console.session.resources import SessionResources

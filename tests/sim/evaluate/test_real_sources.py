@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from console.model.cluster import REGION_LIST_KIND, Cluster
+from console.model.cluster import Cluster
 from console.model.observation import CONSOLE, LAB, Observation, Reach
+from console.model.servers.regions import REGION_LIST_KIND
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.observe.record import read_record
 from console.session.factory import open_session

@@ -23,7 +23,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from console.cli import common
+from console.cli import common, running
 from console.cli.main import cli
 from console.faults import watchdog
 from console.faults.revert import watchdog_process
@@ -263,7 +263,7 @@ class Host:
     def _install_commands(self) -> None:
         sys.stdout, sys.stderr = _ProcessStream("output"), _ProcessStream("errors")
         asyncio.run = self._run_on_loop
-        common._run_in_real_time = lambda work: work
+        running._run_in_real_time = lambda work: work
         offline_check.list_nearby_addresses = list
         lab_opening.require_unchanged_source = lambda: None
         factory._start_recording = lambda *_: (None, "")

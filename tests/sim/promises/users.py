@@ -5,7 +5,7 @@ import contextvars
 import json
 from collections.abc import Callable, Coroutine
 
-from console.cli.common import build_options
+from console.cli.options.cluster_options import build_options
 from console.faults.actor import Actor
 from console.model.fault import InjectionRequest, Refusal
 from console.model.platform import OpenError

@@ -13,9 +13,9 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from console.cli.commands.run import remove_web_options
-from console.cli.common import build_options
 from console.cli.main import run
 from console.cli.options.application_options import ApplicationArgs, add_application
+from console.cli.options.cluster_options import build_options
 from console.experiments.runs.session_application import list_application_options
 from console.model.exit_codes import ExitCode
 from console.settings import ApplicationSettings

@@ -15,8 +15,9 @@ import pytest
 
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, Period, ProbeErrorKind
 from console.model.clients.reads import READER, ROUND_KIND
-from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
+from console.model.cluster import SQL_METRICS_KIND, Cluster
 from console.model.observation import Observation
+from console.model.servers.state import SqlServer
 from console.monitor.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
 from console.monitor.state.fold import fold_all
 from console.suites.app.advice import list_advice

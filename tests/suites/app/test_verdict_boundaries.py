@@ -16,7 +16,8 @@ from console.model.application import (
     ProbeErrorKind,
     Verification,
 )
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.monitor.impact.probe_errors import ProbeCounts
 from console.suites.app import recovery
 from console.suites.app.checks import judge_trial

@@ -9,11 +9,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from console.faults.safety.single_points import SinglePointSearch
-from console.model.cluster import Cluster, Instance
+from console.model.cluster import Cluster
 from console.model.health.quorum import build_quorums
 from console.model.retry import Backoff
 from console.model.servers.domains import select_site_labels
 from console.model.servers.placement import PlacedStore, Placement, RegionPeers, VoterRule
+from console.model.servers.state import Instance
 from console.suites.cluster import plan
 from console.suites.cluster.scenarios import SCENARIOS
 from console.tikv.names import guess_role

@@ -2,8 +2,9 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, PdStore, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.servers.state import Instance, PdStore, Store
 from console.suites.cluster.scenarios import SCENARIOS, list_targets
 
 ZONE_PARTITION = next(each for each in SCENARIOS if each.name == "zone-partition")

@@ -13,8 +13,9 @@ from types import SimpleNamespace
 import pytest
 
 from console.model.application import ApplicationPhase, ApplicationState, Period
-from console.model.cluster import Cluster, Instance, SqlServer, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.component import Role
+from console.model.servers.state import Instance, SqlServer, Store, StoreMetrics
 from console.model.view import View
 from console.session.game_master import remove_opinion
 from console.ui.cluster_map.map_reader import MapReader

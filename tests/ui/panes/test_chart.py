@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.cluster import Cluster, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incidents.incident import Incident

@@ -9,7 +9,8 @@ from unittest import mock
 
 import pytest
 
-from console.model.cluster import Cluster, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.view import ChartMark
 from console.ui.styled_text import Span

@@ -19,7 +19,8 @@ import re
 
 import pytest
 
-from console.model.cluster import ClientErrorBurst, Cluster
+from console.model.clients.workload import ClientErrorBurst
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.incidents.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.injections.fault_record import FaultRecord

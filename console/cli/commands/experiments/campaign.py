@@ -7,18 +7,7 @@ from typing import Any
 
 import click
 
-from console.cli.common import (
-    CommandError,
-    build_options,
-    close_session,
-    cluster_options,
-    emit_json,
-    print_table,
-    query_database,
-    require_platform,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import wait_until_observed
 from console.cli.options.application_options import (
     ApplicationArgs,
@@ -27,11 +16,14 @@ from console.cli.options.application_options import (
     application_options,
     require_ready,
 )
+from console.cli.options.cluster_options import build_options, cluster_options, require_platform
 from console.cli.options.load_option import add_load_command, load_option
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.result_output import pass_results, send_to_run_routes
 from console.cli.run_harness import require_harness
+from console.cli.running import close_session, query_database, run_async, start_session
 from console.experiments import library
 from console.experiments.budget import calculate_max_seconds, calculate_max_target_seconds, calculate_min_seconds
 from console.experiments.campaign_file import load_campaign

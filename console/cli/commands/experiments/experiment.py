@@ -10,19 +10,7 @@ from msgspec import Struct
 
 from console.cli.commands.history_record import raw_option
 from console.cli.commands.verify import verify
-from console.cli.common import (
-    CommandError,
-    build_options,
-    close_session,
-    cluster_options,
-    emit_json,
-    print_table,
-    query_database,
-    read_only_option,
-    require_platform,
-    run_async,
-    start_session,
-)
+from console.cli.common import CommandError
 from console.cli.options.application_options import (
     ApplicationArgs,
     ApplicationCommand,
@@ -30,13 +18,16 @@ from console.cli.options.application_options import (
     application_options,
     require_ready,
 )
+from console.cli.options.cluster_options import build_options, cluster_options, read_only_option, require_platform
 from console.cli.options.load_option import add_load_command, load_option
 from console.cli.options.option_groups import ClusterArgs, group_options
 from console.cli.options.option_types import FREE_TEXT
 from console.cli.options.scratch import LabArgs, lab_options, open_own_lab, request_own_lab
 from console.cli.output.help_text import CommandGroup, WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.result_output import pass_results, print_result, send_run_report
 from console.cli.run_harness import require_harness
+from console.cli.running import close_session, query_database, run_async, start_session
 from console.experiments import library
 from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
 from console.experiments.chaoslib.chaoslib_journal import build_journal

@@ -5,8 +5,9 @@ from pathlib import Path
 import click
 import yaml
 
-from console.cli.common import CommandError, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
+from console.cli.running import query_database, run_async
 from console.experiments.brief import KnownState, UnknownRunError, build_brief, load_known_state
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document

@@ -6,10 +6,12 @@ from pathlib import Path
 import click
 from msgspec import to_builtins
 
-from console.cli.common import CommandError, emit_json, print_table, query_database, run_async
+from console.cli.common import CommandError
 from console.cli.options.option_types import UserPath
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.standard_streams import get_exit_decision
 from console.cli.output.wrapped_text import wrap_text
+from console.cli.running import query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.model.results.checklist import Checklist
 from console.model.results.scenario_history import group_results, list_changes

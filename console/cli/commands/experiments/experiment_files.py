@@ -8,7 +8,8 @@ from typing import Any, NoReturn
 
 import click
 
-from console.cli.common import CommandError, query_database, run_async
+from console.cli.common import CommandError
+from console.cli.running import query_database, run_async
 from console.experiments import library
 from console.experiments.chaoslib.chaoslib_runner import list_complaints
 from console.experiments.file_format import add_approval

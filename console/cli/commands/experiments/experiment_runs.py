@@ -6,7 +6,8 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import emit_json, print_table, query_database, run_async
+from console.cli.output.plain_output import emit_json, print_table
+from console.cli.running import query_database, run_async
 from console.model.exit_codes import ExitCode
 from console.model.experiment import label_status
 from console.settings import get_state_dir

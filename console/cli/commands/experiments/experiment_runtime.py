@@ -10,9 +10,10 @@ import click
 from msgspec import Struct
 lazy from chaoslib import convert_vars
 
-from console.cli.common import CommandError, Seconds
+from console.cli.common import CommandError
 from console.cli.options.option_groups import Callback, add_options, group_options
 from console.cli.options.option_types import UserPath
+from console.cli.options.quantities import Seconds
 from console.experiments.chaoslib.chaoslib_secrets import REDACTED_TEXT, is_secret
 from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES

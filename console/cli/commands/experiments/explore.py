@@ -8,20 +8,14 @@ import click
 from msgspec import to_builtins
 
 from console.cli.commands.history_record import raw_option
-from console.cli.common import (
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    read_only_option,
-    require_platform,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import build_unobserved_failure, wait_until_observed
+from console.cli.options.cluster_options import build_options, cluster_options, read_only_option, require_platform
 from console.cli.options.option_groups import ClusterArgs
 from console.cli.options.option_types import UserPath
+from console.cli.options.quantities import Seconds
+from console.cli.output.plain_output import emit_json
+from console.cli.running import run_async, run_session
 from console.experiments.chaoslib.chaoslib_journal import build_journal
 from console.experiments.schedule_file import describe_schedule
 from console.model.exit_codes import ExitCode

@@ -5,24 +5,17 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.cli.common import (
-    ClusterCommand,
-    CommandError,
-    Seconds,
-    build_options,
-    cluster_options,
-    emit_json,
-    print_table,
-    require_platform,
-    run_async,
-    run_session,
-)
+from console.cli.common import CommandError
 from console.cli.observation import build_unobserved_failure, wait_until_observed
+from console.cli.options.cluster_options import ClusterCommand, build_options, cluster_options, require_platform
 from console.cli.options.option_groups import ClusterArgs
+from console.cli.options.quantities import Seconds
 from console.cli.output.help_text import WholeNumber
+from console.cli.output.plain_output import emit_json, print_table
 from console.cli.output.result_output import publish_if_aborted
 from console.cli.output.standard_streams import set_exit_code
 from console.cli.run_harness import require_harness
+from console.cli.running import run_async, run_session
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import PlatformError

@@ -10,7 +10,8 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.cli.common import CommandError, build_options, emit_json, run_async, run_session
+from console.cli.common import CommandError
+from console.cli.options.cluster_options import build_options
 from console.cli.options.option_groups import group_options
 from console.cli.options.option_types import UserPath
 from console.cli.options.scratch import (
@@ -22,9 +23,11 @@ from console.cli.options.scratch import (
     open_own_lab,
 )
 from console.cli.output.help_text import WholeNumber
+from console.cli.output.plain_output import emit_json
 from console.cli.output.result_output import collect_results, print_result, publish_if_aborted
 from console.cli.output.standard_streams import SIGNAL_CODE_BASE, set_exit_code
 from console.cli.run_harness import require_harness
+from console.cli.running import run_async, run_session
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError

@@ -4,10 +4,12 @@ from abc import abstractmethod
 from itertools import takewhile
 from statistics import median
 
-from console.model.cluster import Cluster, Instance, Outage, TrafficSample, Workload
+from console.model.clients.workload import Outage, TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
+from console.model.servers.state import Instance
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultType, Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger

@@ -1,8 +1,9 @@
 """Detects hung disks, where a server responds but completes no writes (docs/facts/tikv.md 3.5)."""
 
-from console.model.cluster import Cluster, Member, Probe, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.health.cluster_level import has_lost_pd_quorum
 from console.model.observation import Reach
+from console.model.servers.state import Member, Probe, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger, Samples
 from console.monitor.detect.symptoms import Signal

@@ -4,13 +4,14 @@ import math
 from collections import defaultdict, deque
 from collections.abc import Mapping
 
-from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.crash import CRASH_SIGNALS, Crash, EndReason
 from console.model.health.component_health import MAX_EVENT_DELAY_S
 from console.model.health.membership import is_in_other_cluster, is_leftover
 from console.model.incidents.incident import Finding
 from console.model.observation import PLATFORM, Reach
+from console.model.servers.state import EngineEvent, Instance, InstanceStats
 from console.model.vocabulary import FaultType, Symptom
 from console.monitor.detect.baseline import NEW_NORMAL_S
 from console.monitor.detect.ledger import Detector, Ledger, Samples

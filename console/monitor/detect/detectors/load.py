@@ -8,10 +8,11 @@ from statistics import median
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, InstanceStats, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.consistency import CheckPhase
 from console.model.incidents.incident import Finding
+from console.model.servers.state import InstanceStats, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger

@@ -7,7 +7,8 @@ normal append points to followers or the network. A long thread wait with neithe
 
 from collections import defaultdict
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
+from console.model.servers.state import StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger, Samples

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import median
 
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
+from console.model.servers.state import Probe
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import WITHDRAWN, Detector, Ledger, Samples

@@ -2,8 +2,9 @@
 
 from collections import deque
 
-from console.model.cluster import Cluster, Member, Probe
+from console.model.cluster import Cluster
 from console.model.observation import Reach
+from console.model.servers.state import Member, Probe
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger
 from console.monitor.detect.symptoms import MOMENT_S, Signal

@@ -3,9 +3,10 @@
 import math
 from collections.abc import Mapping
 
-from console.model.cluster import Cluster, PdStore
+from console.model.cluster import Cluster
 from console.model.health.health_problems import is_joining, is_tombstone
 from console.model.health.reachability import MAX_BUSY_HEARTBEAT_AGE_S, OVERDUE_HEARTBEAT_S
+from console.model.servers.state import PdStore
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger
 from console.monitor.detect.symptoms import MOMENT_S, SYMPTOMS, Kind, Signal

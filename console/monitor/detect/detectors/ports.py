@@ -5,10 +5,11 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.health.component_health import responds_directly
 from console.model.health.reachability import Reachability, consult_sql, evaluate_reachability, find_last_response
 from console.model.observation import Reach
+from console.model.servers.state import MISSES_UNTIL_LOST, Probe
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger, Samples
 from console.monitor.detect.noise import list_published_probes

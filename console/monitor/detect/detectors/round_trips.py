@@ -9,8 +9,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from statistics import median, median_low
 
-from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.observation import Reach
+from console.model.servers.state import MISSES_UNTIL_LOST, Probe
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger, Samples

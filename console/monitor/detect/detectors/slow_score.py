@@ -10,7 +10,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster
+from console.model.servers.state import PdStore, Store
 from console.model.vocabulary import Symptom
 from console.monitor.detect.ledger import Detector, Ledger, Samples
 from console.monitor.detect.symptoms import Signal

@@ -2,7 +2,8 @@
 
 import math
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
+from console.model.servers.state import StoreMetrics
 from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.monitor.detect.ledger import Detector, Ledger, Samples
 

@@ -7,7 +7,8 @@ link. Others count only slow probes, so a high count indicates a problem (docs/f
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
-from console.model.cluster import Cluster, StoreMetrics
+from console.model.cluster import Cluster
+from console.model.servers.state import StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.baseline import Baseline, Tuning
 from console.monitor.detect.ledger import Detector, Ledger, Samples

@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 
-from console.model.cluster import Cluster, EngineEvent, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.component_health import is_waiting_for_scrape
 from console.model.observation import Reach
+from console.model.servers.state import EngineEvent, StoreMetrics
 from console.model.sql.sql_evidence import SqlMetric
 from console.tikv.names import find_role
 

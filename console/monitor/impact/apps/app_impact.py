@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from console.model.application import Period
 from console.model.clients.client_impact import ClientImpact, Measurement
-from console.model.cluster import AppLoad, AppLoads
+from console.model.clients.workload import AppLoad, AppLoads
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
 from console.monitor.impact.baseline import is_in_any
 from console.monitor.impact.merging import interpret_server_periods

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from console.model.cluster import TrafficSample
+from console.model.clients.workload import TrafficSample
 from console.monitor.impact.thresholds import BASELINE_S, MAX_HIDDEN_PAUSE_S, PAUSE_MEMORY_RATIO
 from console.util.structs import replace
 

@@ -2,7 +2,8 @@
 
 import msgspec
 
-from console.model.cluster import AppLoad, AppLoads, Cluster, SqlSessions, TrafficSample
+from console.model.clients.workload import AppLoad, AppLoads, SqlSessions, TrafficSample
+from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.sql.app_traffic import IDLE_APP_S, MAX_APPS, MAX_ROUND_AGE_S, AppCounts, AppRound
 from console.model.sql.error_codes import count_errors, read_error_codes

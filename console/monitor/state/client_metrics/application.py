@@ -15,7 +15,8 @@ from console.model.application import (
     SqlRound,
     Verification,
 )
-from console.model.cluster import Cluster, SummaryCounters, TrafficSample, Workload
+from console.model.clients.workload import SummaryCounters, TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.sql.sql_evidence import SqlMetric, scale_max_age
 from console.monitor.impact.thresholds import (

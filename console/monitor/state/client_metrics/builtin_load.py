@@ -9,9 +9,11 @@ import msgspec
 
 from console.model.clients.builtin_load import LOAD_COMPONENT, BuiltinLoadState, LoadPhase, LoadTick, is_load_run
 from console.model.clients.traffic_source import find_traffic_source
-from console.model.cluster import Cluster, Instance, SummaryCounters, TrafficSample, Workload
+from console.model.clients.workload import SummaryCounters, TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.observation import Observation
+from console.model.servers.state import Instance
 from console.model.sql.error_codes import read_error_codes
 from console.monitor.impact.sources import is_steady_traffic
 from console.monitor.impact.thresholds import MAX_INTERVALS, MIN_HUNG_S

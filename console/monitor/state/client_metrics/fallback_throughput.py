@@ -16,15 +16,12 @@ import math
 from statistics import fmean
 
 from console.model.clients.traffic_source import has_tidb
-from console.model.cluster import (
-    MAX_UNREAD_LINES,
-    Cluster,
-    StoreMetrics,
-    TrafficSample,
-)
+from console.model.clients.workload import MAX_UNREAD_LINES, TrafficSample
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.health.component_health import evaluate_components, is_load_running
+from console.model.servers.state import StoreMetrics
 from console.model.sql.error_codes import read_error_codes
 from console.monitor.impact.floor import shows_failing_clients
 from console.monitor.impact.sources import is_steady_traffic

@@ -5,7 +5,8 @@ The intervals of all its processes form one series, so the baseline survives a r
 
 import msgspec
 
-from console.model.cluster import Cluster, SummaryCounters, Workload
+from console.model.clients.workload import SummaryCounters, Workload
+from console.model.cluster import Cluster
 from console.model.load_tool import LoadToolState, ToolDowntime, ToolPhase, ToolReport
 from console.model.observation import Observation
 from console.model.sql.error_codes import ErrorCodes, sum_error_codes

@@ -9,9 +9,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
-from console.model.cluster import Cluster, SqlHistory, SqlSessions, SqlSpan, SqlTraffic, StoreMetrics, TrafficSample
+from console.model.clients.workload import SqlSessions, TrafficSample
+from console.model.cluster import Cluster, SqlHistory, SqlSpan, SqlTraffic
 from console.model.component import Role
 from console.model.health.component_health import Condition, evaluate_component, is_down
+from console.model.servers.state import StoreMetrics
 from console.model.sql.error_codes import read_error_codes
 from console.model.sql.sql_evidence import SqlMetric
 from console.util.finite_number import is_in_counter_range

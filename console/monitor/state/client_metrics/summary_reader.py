@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from console.model.cluster import SummaryCounters, TrafficSample, YcsbRow
+from console.model.clients.workload import SummaryCounters, TrafficSample, YcsbRow
 from console.tikv.ycsb_output import TOTAL_OPERATION, SummaryRow
 from console.util.structs import replace
 

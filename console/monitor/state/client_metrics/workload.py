@@ -15,10 +15,12 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from statistics import median
 
-from console.model.cluster import ClientErrorBurst, Cluster, Instance, OutageState, TrafficSample, Workload
+from console.model.clients.workload import ClientErrorBurst, OutageState, TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.load_tool import ToolPhase
 from console.model.observation import YCSB, Observation
+from console.model.servers.state import Instance
 from console.model.sql.error_codes import ErrorCodes, read_error_codes, sum_error_codes
 from console.model.vocabulary import ClientErrorKind
 from console.monitor.impact.reference_rates import measure_baseline_before

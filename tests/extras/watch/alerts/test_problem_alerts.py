@@ -3,8 +3,9 @@
 from console.extras.watch.alerts.alert import Alert
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
-from console.model.cluster import Cluster, Store
+from console.model.cluster import Cluster
 from console.model.incidents.incident import DetectionSource, Finding, Incident
+from console.model.servers.state import Store
 from console.model.vocabulary import Symptom
 from tests.support.builders import build_pd_store
 

@@ -2,8 +2,10 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, SourceHealth, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
+from console.model.servers.state import Instance
 from console.monitor.detect.detectors.clients import ClientLogDetector
 from console.monitor.detect.ledger import Ledger
 from tests.monitor.detect.builders import run_detector

@@ -6,9 +6,10 @@ can explain.
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, InstanceStats
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.incidents.incident import DetectionSource
+from console.model.servers.state import Instance, InstanceStats
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.path import EgressDetector
 from console.monitor.detect.ledger import Ledger

@@ -8,10 +8,12 @@ from typing import NamedTuple
 
 import pytest
 
-from console.model.cluster import Cluster, Store, StoreMetrics, TrafficSample, Workload
+from console.model.clients.workload import TrafficSample, Workload
+from console.model.cluster import Cluster
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.incidents.incident import DetectionSource, Finding
 from console.model.load_tool import LoadToolState, ToolPhase
+from console.model.servers.state import Store, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.load import ForeignLoadDetector
 from console.monitor.detect.fusion import Fusion

@@ -2,8 +2,9 @@
 
 import pytest
 
-from console.model.cluster import Cluster, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.observation import Reach
+from console.model.servers.state import Probe, Store, StoreMetrics
 from console.monitor.detect.detectors.hung_disks import HungDiskDetector
 from console.monitor.detect.ledger import Ledger
 from tests.monitor.detect.builders import run_detector

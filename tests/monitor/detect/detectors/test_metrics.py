@@ -5,8 +5,9 @@ A store is slow above 3.2 times its baseline latency. Only a strong finding can 
 
 from collections.abc import Mapping
 
-from console.model.cluster import Cluster, Observer, Store, StoreMetrics
+from console.model.cluster import Cluster, Observer
 from console.model.incidents.incident import DetectionSource
+from console.model.servers.state import Store, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.metrics import MetricsDetector
 from console.monitor.detect.ledger import Ledger

@@ -4,7 +4,8 @@ from typing import NamedTuple
 
 import pytest
 
-from console.model.cluster import Cluster, Store
+from console.model.cluster import Cluster
+from console.model.servers.state import Store
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.pd_config import PdConfigDetector, SlowHoldDetector
 from console.monitor.detect.ledger import Ledger

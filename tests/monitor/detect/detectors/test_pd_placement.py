@@ -1,8 +1,9 @@
 """Test that rules asking for more replicas than stores are reported, if they could be satisfied before."""
 
-from console.model.cluster import Cluster, Member, Probe, Store
+from console.model.cluster import Cluster
 from console.model.incidents.incident import DetectionSource
 from console.model.observation import Reach
+from console.model.servers.state import Member, Probe, Store
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.pd_config import PdConfigDetector
 from console.monitor.detect.ledger import Ledger

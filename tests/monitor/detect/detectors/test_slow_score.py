@@ -7,9 +7,10 @@ from another signal.
 
 import pytest
 
-from console.model.cluster import Cluster, Member, Observer, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster, Observer
 from console.model.incidents.incident import DetectionSource, Finding
 from console.model.observation import Observation, Reach
+from console.model.servers.state import Member, Probe, Store, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.slow_score import SlowScoreDetector
 from console.monitor.detect.ledger import Ledger

@@ -4,8 +4,9 @@ Stores probe each other. The metric `net_n/ID` counts the probes to a peer, and 
 slow probes are counted, a link is slow from 2 probes/s, and lost if they also average at least 1.5s.
 """
 
-from console.model.cluster import Cluster, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster
 from console.model.observation import Reach
+from console.model.servers.state import Probe, Store, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.detect.detectors.store_links import StoreLinksDetector
 from console.monitor.detect.ledger import Ledger

@@ -1,19 +1,11 @@
 """Test the evidence bundle sent to models: relative times, a pre-incident baseline, and defined terms."""
 
-from console.model.cluster import (
-    Cluster,
-    EngineEvent,
-    Instance,
-    InstanceStats,
-    Probe,
-    SourceHealth,
-    Store,
-    StoreMetrics,
-)
+from console.model.cluster import Cluster, SourceHealth
 from console.model.component import Role
 from console.model.fault_types import DIAGNOSIS_WORDS, FAULTS
 from console.model.incidents.incident import DetectionSource, Finding, Incident
 from console.model.observation import Reach
+from console.model.servers.state import EngineEvent, Instance, InstanceStats, Probe, Store, StoreMetrics
 from console.model.vocabulary import Symptom
 from console.monitor.diagnose.llm.bundle import build_bundle
 from console.monitor.diagnose.llm.history import ClusterHistory

@@ -16,9 +16,10 @@ from aiohttp import web
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.model.cluster import Cluster, Instance, Store
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault_types import FAULTS
+from console.model.servers.state import Instance, Store
 from console.monitor.diagnose.llm.answer import parse_answer
 from console.monitor.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
 from console.monitor.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, Message, Narrative

@@ -7,9 +7,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from console.model.clients.reads import OwnReads, ReadRound
-from console.model.cluster import Cluster, Instance, Workload
+from console.model.clients.workload import Workload
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.incidents.incident import Incident
+from console.model.servers.state import Instance
 from console.model.sql.sql_causes import Layer, SqlCause
 from console.model.sql.sql_evidence import (
     ConnectResult,
