@@ -22,6 +22,7 @@ from console.storage.deferred.backlogs import flush_backlogs, has_backlog
 from console.storage.journal import Journal
 from console.storage.leases import WATCHDOG_LEASE, acquire_lease, map_watchdogs, release_lease
 from console.util.host_identity import read_host_id
+from console.util.own_process import pause_garbage_collection
 from console.util.thread_pool import install_thread_pool
 
 from .lab import Lab
@@ -178,9 +179,10 @@ async def _run_process(database: Path, address: str, project: str, lab_id: str) 
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     db = await Database.open(database, repair=False, checks_all=False, is_urgent=True)
-    platform = find_platform(address)
-    platform.preload_reverts(address)  # An injection waits for the lease, so this precedes the fault.
-    shell_job.preload()
+    with pause_garbage_collection():
+        platform = find_platform(address)
+        platform.preload_reverts(address)  # An injection waits for the lease, so this precedes the fault.
+        shell_job.preload()
     lab = platform.open_lab(lab_id, address, project, _load_settings())
     try:
         await run_watchdog(lab, db, stop=stop)
