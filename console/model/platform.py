@@ -82,6 +82,9 @@ class Traits(Struct, frozen=True):
     wording: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # texts by signature topic
     find_nearby: Callable[[], str] = str  # returns the address of the servers on this host, if any; may block
     describe_nearby: Callable[[], str] = str  # explains how to open a locally running cluster; may block
+    # Whether an address is the platform's own and never prompts for credentials. The dashboard then opens before the
+    # platform is imported.
+    skips_login: Callable[[str], bool] = lambda _: False
     options: tuple[ClusterOption, ...] = ()
     # Returns the cluster address for the options, or an empty string if they do not apply to this platform. Raises
     # OpenError if they conflict.

@@ -42,7 +42,6 @@ from .keys import Where, build_bindings, build_textual_keymap
 from .kill_path import KillPath
 from .messages import CommandEntered, Intent, Notice
 from .shutdown import CRASH_EXIT_CODE, Shutdown
-from .themes import find_style_sheets
 from .view_feed import FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
 lazy from .command_dispatch import run_command
 lazy from .results.result_text import preload_rendering
@@ -83,7 +82,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     """
 
     TITLE = "Chaos Console"
-    CSS_PATH = find_style_sheets("base", "dashboard", "overlays")
+    CSS_PATH = [themes.find_style_root() / f"{name}.tcss" for name in ("base", "dashboard", "overlays")]
     COMPONENT_CLASSES = {f"{TEXT_STYLE}{name}" for name in STYLE_NAMES}
     BINDINGS = build_bindings(Where.APP)
     ENABLE_COMMAND_PALETTE = False

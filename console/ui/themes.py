@@ -97,6 +97,7 @@ def find_style_root() -> Path:
 
 
 def find_style_sheets(*names: str) -> list[str | PurePath]:
+    """Return the style sheets of a screen that is loaded on first use. Raises OSError if the source has changed."""
     require_unchanged_source()  # A style sheet of another version could break every screen.
     root = find_style_root()
     return [root / f"{name}.tcss" for name in names]

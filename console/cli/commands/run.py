@@ -23,14 +23,16 @@ from console.cli.running import run_async
 from console.cli.task_launcher import install_launcher
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.platform import PlatformError
+from console.model.platform import PlatformError, list_platform_names, load_traits
 from console.model.session.theme_names import THEME_NAMES
 from console.util.own_process import pause_garbage_collection
 lazy from console.experiments.runs.in_session import install_experiments
 lazy from console.experiments.runs.run_load import start_builtin_load
+lazy from console.faults.platform import find_platform
 lazy from console.model.session.session_api import SessionApi
 lazy from console.session.factory import open_session
 lazy from console.session.live import Session
+lazy from console.session.options import Options
 lazy from console.ui.web import serve_console
 
 
@@ -83,7 +85,7 @@ def run(
         _log_in_before_screen(options.wanted_address)
 
     async def connect() -> SessionApi:
-        await asyncio.to_thread(_import_session)
+        await asyncio.to_thread(_import_session, options)
         session = await open_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         install_launcher(session, options.home, cluster_args)
@@ -114,10 +116,10 @@ async def _start_simulated_clients(session: Session) -> None:
 
 def _log_in_before_screen(address: str) -> None:
     """Let the platform prompt for credentials before the UI takes over the terminal. Raises CommandError."""
+    if any(load_traits(name).skips_login(address) for name in list_platform_names()):
+        return
     try:
         with pause_garbage_collection():
-            from console.faults.platform import find_platform
-
             platform = find_platform(address)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
@@ -127,14 +129,17 @@ def _log_in_before_screen(address: str) -> None:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
 
 
-def _import_session() -> None:
-    """Import the session modules, which are about half of all the modules that the console loads.
+def _import_session(options: Options) -> None:
+    """Import the session and its platform, which are about half of all the modules that the console loads.
 
     This runs in a thread so that the UI stays responsive.
     """
     with pause_garbage_collection():
         import console.experiments.runs.in_session
         import console.session.factory  # noqa: F401
+
+        if not options.sim and not options.pd:
+            find_platform(options.wanted_address)
 
 
 def _serve_browser(port: int) -> int:

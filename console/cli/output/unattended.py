@@ -4,6 +4,7 @@ import os
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
+from urllib.parse import quote
 
 import click
 
@@ -44,7 +45,8 @@ def _may_have_work(home: Path) -> bool:
         if os.listdir(home / BACKLOG_FOLDER):
             return True
     try:
-        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", timeout=0, uri=True)) as db:
+        uri = f"file://{quote(bytes(path.absolute()))}?mode=ro"  # `Path.as_uri` imports an HTTP client.
+        with closing(sqlite3.connect(uri, timeout=0, uri=True)) as db:
             return bool(db.execute(f"SELECT 1 FROM injections WHERE {LIVE_CONDITION} LIMIT 1").fetchall())  # noqa: S608
     except sqlite3.Error:
         return True

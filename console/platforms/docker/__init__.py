@@ -4,6 +4,7 @@ from console.model.exit_codes import ExitCode
 from console.model.observation import DOCKER
 from console.model.platform import Action, ClusterOption, GivenOptions, OpenError, Traits
 
+from .address import is_engine_address
 lazy from .platform import DockerPlatform
 
 
@@ -44,6 +45,7 @@ TRAITS = Traits(
         "oom": {"confirm": "docker inspect shows OOMKilled."},
         "cpu": {"confirm": "docker stats shows whether its CPU usage is pinned at the limit."},
     },
+    skips_login=is_engine_address,
     options=(
         ClusterOption(
             "--engine",

@@ -23,6 +23,7 @@ from console.tikv.tls import TlsError
 from console.util.structs import replace
 
 from . import search
+from .address import is_engine_address
 from .engine import Engine, EngineError, find_endpoints
 from .engine.project import ComposeProject
 from .faults import drift, orphans
@@ -39,7 +40,6 @@ from .ping import PingSource
 from .scratch_host import DockerScratchHost
 lazy from .checks import check_engines
 
-_ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
 _PROCESS_MECHANISMS = {
     FaultType.KILL: "docker kill (SIGKILL)",
     FaultType.STOP: "docker stop (SIGTERM, then SIGKILL after a timeout)",
@@ -87,8 +87,7 @@ class DockerPlatform(Platform[DockerLab]):
         super().__init__(KINDS, MISSING_KINDS)
 
     def owns(self, address: str) -> bool:
-        scheme, has_scheme, _ = address.partition("://")
-        return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is the multi-engine form
+        return is_engine_address(address)
 
     async def find_lab(self, selector: LabSelector) -> DockerLab:
         return await search.find_lab(selector)

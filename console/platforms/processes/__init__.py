@@ -55,6 +55,7 @@ TRAITS = Traits(
     },
     find_nearby=_find_nearby,
     describe_nearby=_describe_nearby,
+    skips_login=lambda address: address.startswith((LOCAL_SCHEME, TIUP_SCHEME)),
     options=(
         ClusterOption(
             "--local",
