@@ -104,7 +104,7 @@ def status(
     as_json: bool, workload: bool, seconds: float, least_s: float, retry_login: bool, cluster_args: ClusterArgs
 ) -> int:
     """Show cluster status. Exit 0: healthy, 1: degraded, 5: unreachable."""
-    options = build_options(cluster_args, read_only=True, record=False)
+    options = replace(build_options(cluster_args, read_only=True, record=False), checks_database=False)
     if retry_login:
         options = replace(options, should_retry_login=True)
         run_async(_audit_login_retry(options))
