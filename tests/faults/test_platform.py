@@ -92,3 +92,16 @@ async def test_an_address_that_no_platform_owns_is_an_error(tmp_path: Path) -> N
     with pytest.raises(OpenError, match="unknown platform scheme example://") as raised:
         await open_session(Options(address=ADDRESS, home=tmp_path))
     assert raised.value.code is ExitCode.USAGE
+
+
+@pytest.mark.parametrize(
+    ("address", "names"),
+    [
+        ("unix:///run/docker.sock", ["docker"]),
+        ("tiup://lab", ["processes"]),
+        ("kube://context/namespace/", []),
+        ("unknown://lab", []),
+    ],
+)
+def test_only_an_address_without_prompts_skips_the_login(address: str, names: list[str]) -> None:
+    assert [name for name in list_platform_names() if load_traits(name).skips_login(address)] == names
