@@ -21,6 +21,7 @@ import pytest
 
 from console.faults.kind import FaultKind
 from console.faults.platform import NOT_OFFERED
+from console.faults.user_commands.command_kind import CommandKind
 from console.model.fault_types import DIAGNOSIS_WORDS, SAME_AS
 from console.model.incidents.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
 from console.model.observation import LAB, Observation
@@ -83,7 +84,7 @@ def test_every_kind_is_in_the_registry() -> None:
     abstract: type[FaultKind] = FaultKind  # type: ignore[type-abstract] # only its subclasses are used
     implemented = {kind for kind in list_concrete(abstract) if kind.__module__.startswith("console.")}
 
-    missing = implemented - registered
+    missing = implemented - registered - {CommandKind}  # Only a demo script selects it, on any platform.
     assert not missing, f"{missing}: add a line to KINDS in platform.py of its platform"
 
 

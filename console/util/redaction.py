@@ -68,6 +68,7 @@ _NAME_HINTS = (
     "jwt",
     "otp",
     "pat",
+    "pin",
     "kennwort",
     "bearer",
     "connection",

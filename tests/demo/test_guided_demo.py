@@ -60,6 +60,7 @@ class DemoSession:
     diagnosis: Diagnosis | None = KILL_DIAGNOSIS
     load_on: bool = True
     load_tool: None = None
+    db: None = None
     live: list[Injection] = field(default_factory=list)  # the active faults
     injected: list[tuple[str, str]] = field(default_factory=list)
     revert_reasons: list[str] = field(default_factory=list)

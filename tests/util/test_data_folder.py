@@ -21,6 +21,7 @@ UNIQUE_BY_OTHER_MEANS = {
     "extras/assessment/asked_world.py",
     "session/history/retention.py",
 }
+ONLY_READING = {"storage/checklists.py", "storage/session_logs.py"}
 
 
 @pytest.mark.parametrize("is_folder", [False, True])
@@ -48,4 +49,4 @@ def test_every_name_with_a_timestamp_is_claimed() -> None:
         source = path.read_bytes()
         if b"%Y%m%d" in source and b"claim_path(" not in source:
             unclaimed.add(str(path.relative_to(root)))
-    assert unclaimed == UNIQUE_BY_OTHER_MEANS
+    assert unclaimed == UNIQUE_BY_OTHER_MEANS | ONLY_READING

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from console.util.redaction import REDACTED_TEXT, redact_shapes
+from console.util.secret_names import _SECRET_WORDS
 from tests.support.marks import parametrize_first_quick
 
 from .secret_shapes import HARMLESS_TEXTS, PASSWORD_TEXTS, TOKEN_TEXTS
@@ -87,3 +88,8 @@ def test_environment_reference_is_not_redacted(line: str) -> None:
 )
 def test_secret_that_resembles_a_reference_is_redacted(value: str) -> None:
     assert "hunter2" not in redact_shapes(f'token = "{value}"')
+
+
+@pytest.mark.parametrize("name", sorted(_SECRET_WORDS))
+def test_every_secret_name_is_found_without_another_hint(name: str) -> None:
+    assert "493817" not in redact_shapes(f"{name}=493817")

@@ -12,7 +12,6 @@ from unittest.mock import AsyncMock
 import pytest
 
 from console.experiments.run_state import RunState
-from console.experiments.runs import experiment as running
 from console.experiments.runs.in_session import LibraryExperiments, install_experiments
 from console.model.cluster import Cluster
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
@@ -122,7 +121,7 @@ class Execution:
 @pytest.fixture
 def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
     fake = Execution()
-    monkeypatch.setattr(running, "run_experiment", fake)
+    monkeypatch.setattr("console.experiments.runs.in_session.run_experiment", fake)
     monkeypatch.setattr("console.experiments.runs.in_session.find_run", AsyncMock(return_value=build_stored_run()))
     return fake
 

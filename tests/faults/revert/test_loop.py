@@ -4,6 +4,7 @@ import asyncio
 import time
 from functools import wraps
 from itertools import pairwise
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -38,6 +39,7 @@ class World:
         self.db = db
         self.journal = Journal(db, self.id)
         self.audit = AsyncMock()
+        self.folder = Path("unused")
         self.is_cut = self.is_crashing = self.is_running = self.is_pd_cut = False
         self.has_marker = self.is_restored = True
         self.rejection: PlatformError | None = None

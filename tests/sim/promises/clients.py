@@ -9,6 +9,7 @@ from functools import partial
 
 from console.model.platform import PlatformError
 from console.session import factory
+from console.session.clients import own_reads
 from console.session.clients.own_reads import ReadingSupervisor
 from console.session.simulation import world_clients
 from console.sim.physics.kernel.event_queue import run_on_event_loop
@@ -233,4 +234,4 @@ def install_console_clients() -> None:
 
     factory.build_session = build_with_clients
     ReadingSupervisor.create_client = lambda supervisor: _RawClient(supervisor._resources.actor.lab)
-    timestamp_client.TimestampClient = lambda find, _tls: _TimestampClient(find.__self__._resources.actor.lab)
+    own_reads.TimestampClient = lambda find, _tls: _TimestampClient(find.__self__._resources.actor.lab)
