@@ -93,10 +93,11 @@ def has_failed_logins(window: SqlWindow) -> bool:
     return has_lost_clients or rates.get(SqlMetric.FAILED_LOGINS) > MAX_HEALTH_CHECKS_PER_S
 
 
-def has_late_statements(rates: SqlRates, baseline: SqlBaseline, *, was_slow: bool) -> bool:
+def has_late_statements(rates: SqlRates, baseline: SqlBaseline, *, was_slow: bool, is_app_waiting: bool) -> bool:
+    """A job's statements are slow as usual, so the job cannot explain an app's sessions that wait far longer."""
     recent = baseline.recent or rates
     normal = baseline.normal or rates
-    paused_jobs = max(baseline.backgrounds) - measure_background_time(recent)
+    paused_jobs = 0.0 if is_app_waiting else max(baseline.backgrounds) - measure_background_time(recent)
     extra = min(measure_extra_time(rates, recent) - paused_jobs, measure_extra_time(rates, normal))
     share = measure_timely_share(rates, recent, baseline.windows)
     is_new_job = extra < rates.connections - recent.connections + 1 and rates.successes >= MIN_CLIENT_OPS

@@ -101,7 +101,10 @@ def test_error_limits(rule, before, now, errors, holds) -> None:
 @pytest.mark.parametrize(("margin", "holds"), [(-0.1, False), (0, True), (0.1, True)])
 def test_session_limits_are_inclusive(margin, holds) -> None:
     baseline = learn([HEALTHY] * 5)
-    assert rules.has_late_statements(build_rates(n=50, s=1.5 + margin), baseline, was_slow=False) == holds
+    assert (
+        rules.has_late_statements(build_rates(n=50, s=1.5 + margin), baseline, was_slow=False, is_app_waiting=False)
+        == holds
+    )
     assert rules.has_general_slowdown(build_rates(n=100, s=2.5 + margin, throttled_s__job=1), HEALTHY) == holds
     assert rules.has_backlog(build_rates(hung=10 + margin), HEALTHY) == holds
     assert rules.has_quota_queue(build_rates(n=3, throttled_s__job=6 + margin)) == holds
@@ -111,7 +114,11 @@ def test_session_limits_are_inclusive(margin, holds) -> None:
 
     # A job of 5 sessions has paused all but 2 of them.
     baseline = learn([HEALTHY] * 5 + [build_rates(n=100, hung=5)] + [build_rates(n=100, hung=2)] * 8)
-    assert rules.has_late_statements(build_rates(n=50, hung=6.5 + margin), baseline, was_slow=False) == holds
+    assert (
+        rules.has_late_statements(build_rates(n=50, hung=6.5 + margin), baseline, was_slow=False, is_app_waiting=False)
+        == holds
+    )
+    assert rules.has_late_statements(build_rates(n=50, hung=4), baseline, was_slow=False, is_app_waiting=True)
 
 
 @pytest.mark.parametrize(
@@ -129,7 +136,7 @@ def test_session_limits_are_inclusive(margin, holds) -> None:
 def test_new_job_is_harmful_only_if_the_remaining_statements_are_late(timely, late, connections, is_harmful) -> None:
     baseline = learn([build_rates(("Select", 100, 0))] * 5)
     rates = build_rates(("Select", timely, 0), ("Select", late, 1), hung=4, connections=connections)
-    assert rules.has_late_statements(rates, baseline, was_slow=False) == is_harmful
+    assert rules.has_late_statements(rates, baseline, was_slow=False, is_app_waiting=False) == is_harmful
 
 
 def detect(seconds: list[SqlRates], *, is_endpoint_down: bool = False) -> Mock:

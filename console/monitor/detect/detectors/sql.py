@@ -4,12 +4,12 @@ import math
 
 from console.model.cluster import Cluster
 from console.model.sql.sql_causes import ErrorGroup
-from console.model.sql.sql_evidence import WINDOW_S, ConnectResult, SqlEvidence, SqlMetric, SqlProbeRound, SqlRates
+from console.model.sql.sql_evidence import WINDOW_S, ConnectResult, SqlMetric, SqlProbeRound, SqlRates
 from console.model.vocabulary import Symptom
 from console.monitor.detect import sql_rules as rules
 from console.monitor.detect.ledger import Detector, Ledger
 from console.monitor.detect.sql_baseline import SqlBaseline
-from console.monitor.impact.thresholds import MAX_DETECTION_LAG_S, MIN_CLIENT_OPS
+from console.monitor.impact.thresholds import MAX_DETECTION_LAG_S, MIN_CLIENT_OPS, MIN_HUNG_SESSIONS
 
 EVALUATION_PERIOD_S = 0.9
 HOLD_S = 4.5  # before a slowdown opens, or a symptom clears; one slow second stays in the window for `WINDOW_S`
@@ -38,7 +38,7 @@ class SqlTrafficDetector(Detector):
         is_in_doubt = _has_only_sparse_errors(cluster)
         is_outage = cluster.workload.outages.ongoing is not None or is_in_doubt
         self._track_rising_errors(cluster, window)
-        for symptom, value in self._measure_symptoms(cluster.sql, window, is_outage=is_outage).items():
+        for symptom, value in self._measure_symptoms(cluster, window, is_outage=is_outage).items():
             self._last_seen[symptom] = cluster.t
             onset = self._slow_since if symptom is Symptom.SQL_STUCK else None
             ledger.report(symptom, None, onset or rates.began, value=round(value, 1))
@@ -61,9 +61,8 @@ class SqlTrafficDetector(Detector):
         rising = (each for each in groups if not each.is_routine and rules.has_rising_errors(window, each))
         self._rising_since = {each: self._rising_since.get(each, window.rates.began) for each in rising}
 
-    def _measure_symptoms(
-        self, evidence: SqlEvidence, window: rules.SqlWindow, *, is_outage: bool
-    ) -> dict[Symptom, float]:
+    def _measure_symptoms(self, cluster: Cluster, window: rules.SqlWindow, *, is_outage: bool) -> dict[Symptom, float]:
+        evidence = cluster.sql
         rates = window.rates
         values = {}
         groups = [each for each in evidence.list_sustained_errors() if self._is_failing(window, each)]
@@ -74,7 +73,7 @@ class SqlTrafficDetector(Detector):
             values[Symptom.SQL_ERRORS] = 100 * errors / max(errors, rates.get(SqlMetric.STATEMENTS))
         if evidence.is_sustained(SqlMetric.FAILED_LOGINS) and rules.has_failed_logins(window):
             values[Symptom.SQL_LOGINS_FAIL] = rates.get(SqlMetric.FAILED_LOGINS)
-        if self._is_slow_for_long(rates):
+        if self._is_slow_for_long(rates, is_app_waiting=_is_app_waiting(cluster)):
             values[Symptom.SQL_STUCK] = 1000 * rates.database_time / max(1.0, rates.successes)
         return values
 
@@ -85,7 +84,7 @@ class SqlTrafficDetector(Detector):
         is_harmful = is_open or not group.is_routine or rules.has_replaced_successes(window, group)
         return is_harmful and rules.has_new_errors(window, group)
 
-    def _is_slow(self, rates: SqlRates) -> bool:
+    def _is_slow(self, rates: SqlRates, *, is_app_waiting: bool) -> bool:
         normal = self._baseline.normal
         recent = self._baseline.recent
         if recent is None and rules.has_quota_queue(rates):
@@ -94,14 +93,14 @@ class SqlTrafficDetector(Detector):
             return rules.has_lock_queue(rates, None)
         was_slow = self._slow_since is not None or Symptom.SQL_STUCK in self._last_seen
         return (
-            rules.has_late_statements(rates, self._baseline, was_slow=was_slow)
+            rules.has_late_statements(rates, self._baseline, was_slow=was_slow, is_app_waiting=is_app_waiting)
             or rules.has_general_slowdown(rates, normal)
             or rules.has_lock_queue(rates, normal)
             or rules.has_backlog(rates, normal)
         )
 
-    def _is_slow_for_long(self, rates: SqlRates) -> bool:
-        if not self._is_slow(rates):
+    def _is_slow_for_long(self, rates: SqlRates, *, is_app_waiting: bool) -> bool:
+        if not self._is_slow(rates, is_app_waiting=is_app_waiting):
             self._slow_since = None
             return False
         self._slow_since = self._slow_since or rates.began
@@ -109,6 +108,11 @@ class SqlTrafficDetector(Detector):
         is_stalled = is_blocked or rates.unfinished >= rates.successes / 2
         is_open = Symptom.SQL_STUCK in self._last_seen
         return is_open or is_stalled or rates.began - self._slow_since >= HOLD_S
+
+
+def _is_app_waiting(cluster: Cluster) -> bool:
+    counts = cluster.apps.latest.apps.values() if cluster.apps.is_counted(cluster.t) else ()
+    return any(each.waiting >= MIN_HUNG_SESSIONS for each in counts)
 
 
 def _has_only_sparse_errors(cluster: Cluster) -> bool:
