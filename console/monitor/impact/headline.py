@@ -9,7 +9,7 @@ from console.model.injections.fault_record import FaultRecord
 from .apps.app_text import is_outage, list_affected, list_instead_of_totals, list_stalled, totals_show_worst_stall
 from .impact_text import format_length
 
-ALL_APPS = "all apps"
+TOTAL_TRAFFIC = "traffic"  # Not "all apps", because one of them may be unaffected.
 # The first type that has a period is shown. Each has a subject, if it is not the measured clients, and an effect.
 _WORDS_BY_TYPE = {
     ImpactType.STALLED: ("", "stalled"),
@@ -56,7 +56,7 @@ def find_headline(record: FaultRecord) -> Headline | None:
     if _is_rejection(record) and period.type in (ImpactType.STALLED, ImpactType.DEGRADED):
         effect = "failing" if period.is_ongoing else "failed"
     if period.source is Source.TIDB and list_affected(impact):  # Each app has a duration of its own.
-        subject = subject or ALL_APPS
+        subject = subject or TOTAL_TRAFFIC
     subject = subject or ("reads" if period.source is Source.PROBES else period.source.subject)
     return Headline(subject, effect, period, len(impact.select(period.type)))
 

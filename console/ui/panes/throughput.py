@@ -10,7 +10,7 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.injections.fault_record import align_periods
 from console.model.results.measures import measure_stores_p99_ms
 from console.monitor.impact.cluster_status import build_cluster_status
-from console.monitor.impact.headline import ALL_APPS
+from console.monitor.impact.headline import TOTAL_TRAFFIC
 from console.monitor.impact.impact_text import round_rate
 from console.monitor.impact.lag import is_serving
 from console.monitor.impact.thresholds import CATCH_UP_S
@@ -159,7 +159,7 @@ class Throughput(Pane):
         if (rise := self._find_charted_rise()) is not None:
             lines = draw_latency_rise(rise.samples, rise.period, periods, view.marks, axis, rows)
         else:
-            subject = ALL_APPS if measurement.source is Source.TIDB and len(impact.apps) > 1 else ""
+            subject = TOTAL_TRAFFIC if measurement.source is Source.TIDB and len(impact.apps) > 1 else ""
             lines = draw_chart(
                 measurement, periods, view.marks, axis, rows - latency_rows, probes=probes, subject=subject
             )
