@@ -63,6 +63,10 @@ def _is_awaiting_first_token(run: DiagnosisRun) -> bool:
     return run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
 
 
+def _build_steps(run: DiagnosisRun, columns: int) -> list[Line]:
+    return [row for step in run.steps for row in _wrap_paragraph(step, columns, "dim", line(("› ", "dim")), 2)]
+
+
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
     return ("reading", "accent") if _is_awaiting_first_token(run) else _STATUS_WORDS[run.status]
 
@@ -186,12 +190,13 @@ class DiagnosisView(Pane, TextListing):
         above = [*self._build_notes(run, diagnosis, columns), *undetected_faults]
         other_incidents = build_other_incidents(self.view, run, columns)
         follow_up = self._build_follow_up(run, diagnosis, columns)
+        steps = [] if self.streaming else _build_steps(run, columns)  # They must not push the answer out of view.
         if diagnosis is None:
-            return [*above, *other_incidents, *follow_up]
+            return [*above, *steps, *other_incidents, *follow_up]
 
         used_rows = len(above) + len(other_incidents) + sum(1 for each in follow_up if each)  # Gaps can be dropped.
         height = sys.maxsize if self.shows_evidence else self.body_height - used_rows
-        return [*above, *self._build_diagnosis(run, diagnosis, columns, height), *other_incidents, *follow_up]
+        return [*above, *self._build_diagnosis(run, diagnosis, columns, height), *other_incidents, *follow_up, *steps]
 
     def _drop_gaps_to_fit(self, lines: list[Line]) -> list[Line]:
         """Remove the empty lines if that avoids scrolling, but not while text is still arriving."""
@@ -307,8 +312,8 @@ class DiagnosisView(Pane, TextListing):
         if run.cost_usd is not None:
             parts.append(line((f"${run.cost_usd:.4f}", "dim")))
         rows = [join_parts(parts, columns)]
-        for step in run.steps:
-            rows += _wrap_paragraph(step, columns, "dim", line(("› ", "dim")), 2)
+        if self.streaming:
+            rows += _build_steps(run, columns)
         if agreement := describe_agreement(self.view):
             rows += _wrap_paragraph(agreement, columns, "dim")
         if run.error:

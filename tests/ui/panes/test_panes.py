@@ -415,7 +415,7 @@ def test_model_answer_leads_unless_it_is_outdated(model_fault: str, rules_then, 
     assert headline in text
     assert ("(rule-based)" in text) == (headline == "(rule-based)")
     assert remark in text
-    assert "checked pd_query" in text
+    assert text.index("checked pd_query") > text.index(headline)
 
 
 def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
