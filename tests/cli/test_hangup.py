@@ -24,7 +24,7 @@ SIGTERM_EXIT = 143
 PRINT_DISPOSITION = "import signal; print(signal.getsignal(signal.SIGHUP).name)"
 SLOW_CLEANUP = """
 import asyncio, os, signal
-from console.cli.common import run_async
+from console.cli.running import run_async
 
 async def work():
     try:

@@ -20,7 +20,7 @@ from console.model.view import View
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, list_ports, parse_pod
 from console.session.factory import open_session
 from console.session.options import Options
-from console.sim.physics import world as parts
+from console.sim.physics import initial_cluster as parts
 from console.sim.physics.engine.containers import ContainerLimits
 from console.sim.server import SimServer
 from console.sim.wire.ports import Ports, _Port

@@ -17,7 +17,7 @@ from console.util.thread_pool import MAX_THREADS_PER_FUNCTION
 HUNG_COMMAND = """
 import asyncio, threading
 from console.util import thread_pool
-from console.cli.common import run_async
+from console.cli.running import run_async
 
 async def main():
     await asyncio.wait([asyncio.create_task(asyncio.to_thread(threading.Event().wait))], timeout=0.1)

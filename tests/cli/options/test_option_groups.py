@@ -25,11 +25,11 @@ def find_untyped_options(command: click.Command) -> set[str]:
     callback = inspect.unwrap(command.callback)
     declared = set()
     for name, parameter in inspect.signature(callback).parameters.items():
-        annotation = callback.__globals__.get(parameter.annotation)  # Annotations are strings.
+        annotation = parameter.annotation
         declared.update(getattr(annotation, "__struct_fields__", [name]))
         if annotation is ClusterArgs:  # It collects these options in its `platform` mapping.
             declared.update(option.name for option in list_platform_options())
-        if parameter.annotation == "Results":  # `pass_results` writes these files.
+        if getattr(annotation, "__name__", "") == "Results":  # `pass_results` writes these files.
             declared.update(("junit", "html"))
     return {parameter.name for parameter in command.params if parameter.expose_value} - declared
 

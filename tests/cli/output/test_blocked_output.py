@@ -24,7 +24,8 @@ TIMEOUT_S = 60
 INJECT = ("-m", "console", "inject", "pause", "tikv1", "10m")
 FLOOD = """
 import pathlib, sys, click
-from console.cli.common import emit_json, run_async
+from console.cli.output.plain_output import emit_json
+from console.cli.running import run_async
 from console.cli.output.standard_streams import open_standard_streams
 
 async def work():

@@ -61,7 +61,8 @@ def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
 
 
 @pytest.mark.thorough
-async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
+@pytest.mark.parametrize("open_unwritable", [open_full_disk, open_closed_pipe])
+async def test_failed_revert_keeps_its_exit_code_without_stdout(open_unwritable) -> None:
     """A failed revert is reported by its exit code, even if nobody can read the output."""
     # Journal a fault on a Docker engine that does not exist. An autouse fixture makes the state directory temporary.
     db = await Database.open_in(get_state_dir())
@@ -69,10 +70,9 @@ async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
     await Journal(db, "e/lab").begin(Injection("x", "e/lab", "kill", (), undo={"container": "c"}))
     await db.close()
 
-    for open_unwritable in (open_full_disk, open_closed_pipe):
-        with open_unwritable() as stdout:
-            code, _ = run_console("revert", "--json", stdout=stdout)
-        assert code == ExitCode.UNREACHABLE
+    with open_unwritable() as stdout:
+        code, _ = run_console("revert", "--json", stdout=stdout)
+    assert code == ExitCode.UNREACHABLE
 
 
 @pytest.mark.thorough
@@ -98,7 +98,7 @@ def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     result = subprocess.run(words, env=env, capture_output=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
 
     assert result.returncode == 0
-    assert result.stderr == b""
+    assert [line.partition(b": ")[0] for line in result.stderr.splitlines()] == [b"Report"]
     assert b"type yes component yes" in result.stdout
     assert any("✓" in path.read_text(encoding="utf-8") for path in get_state_dir().rglob("*.md"))
 

@@ -206,7 +206,7 @@ async def test_deleting_chaos_object_ends_fault(session: Session, server: SimSer
     ("kind", "failure", "is_daemon_down", "cause"),
     [
         ("latency", "unable to set tcs for pod tikv1", False, "may lack sch_netem"),
-        ("disk-slow", "toda startup takes too long or an error occurs", False, "amd64"),
+        ("disk-slow", "toda startup takes too long or an error occurs", False, "FUSE"),
         ("partition", "expected docker:// but got containerd://", True, "another container runtime"),
     ],
 )
