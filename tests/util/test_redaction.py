@@ -92,4 +92,4 @@ def test_secret_that_resembles_a_reference_is_redacted(value: str) -> None:
 
 @pytest.mark.parametrize("name", sorted(_SECRET_WORDS))
 def test_every_secret_name_is_found_without_another_hint(name: str) -> None:
-    assert "493817" not in redact_shapes(f"{name}=493817")
+    assert "493x817" not in redact_shapes(f"{name}=493x817")
