@@ -32,7 +32,7 @@ from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.session.theme_names import THEME_NAMES
-from console.settings import get_state_dir
+from console.settings import ApplicationSettings, get_state_dir
 from console.storage.checklists import find_recorded_checklist
 from console.util.pending_input import discard_pending_input
 from console.util.safe_output import clean_line
@@ -45,7 +45,6 @@ lazy from console.session.history.event_report import write_session_page
 lazy from console.session.live import Session
 lazy from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES, Options
 lazy from console.session.replay.recorded_demo import read_whole_demo
-lazy from console.settings import ApplicationSettings
 lazy from console.storage import StorageError
 lazy from console.ui.closing_card import ClosingCard
 
@@ -61,7 +60,7 @@ lazy from .tape.virtual_session import FinishedDemo, play_demo
 lazy from .tutorial import Tutorial
 
 # Builds the options from the function that outputs each line of the demo.
-PlayOptionsBuilder = Callable[[Session, Callable[[Chapter, str], None]], PlayOptions]
+type PlayOptionsBuilder = Callable[[Session, Callable[[Chapter, str], None]], PlayOptions]
 
 
 @click.command()

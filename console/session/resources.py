@@ -25,6 +25,8 @@ lazy from console.workloads.app.probes import Application
 from .crash_recovery.lab_supervisor import LabSupervisor
 from .history.flight_recorder import Recording
 
+type ApplicationSimulator = Callable[[SimulatedKind], Application]
+
 
 class Experiments(Protocol):
     """Runs experiments within a session. Implemented in `console/experiments/runs`."""
@@ -75,7 +77,7 @@ class SessionResources:
     application: ApplicationSettings | None = None
     load_command: str = field(default="", repr=False)  # may contain a password
     tune_simulator: Callable[[RaftSettings], Awaitable[None]] | None = None  # embedded simulator only
-    simulate_application: Callable[[SimulatedKind], Application] | None = None  # embedded simulator only
+    simulate_application: ApplicationSimulator | None = None  # embedded simulator only
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 
     def build_audit_data(self) -> dict[str, object]:

@@ -62,3 +62,19 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             if words != "revert":  # It needs the SDK for the helper containers that look for leftover faults.
                 assert not libraries & DOCKER_SDK, words
             assert ("console.session.live" in modules) == (words == "status"), "only `status` opens a full session"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("module", "deferred"),
+    [
+        ("console.demo.commands", "console.session.live"),
+        ("console.cli.commands.history", "grpclib"),
+        ("console.cli.commands.inject", "console.model.experiment"),
+        ("console.platforms.kubernetes.api.port_bridge", "aiohttp"),
+        ("console.session.resources", "console.workloads.app.probes"),
+    ],
+)
+def test_type_annotation_does_not_load_a_lazy_import(module: str, deferred: str) -> None:
+    code = f"import sys, {module}; print({deferred!r} in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True, timeout=60) == "False\n"

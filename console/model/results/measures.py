@@ -138,6 +138,7 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
 
 
 ClusterReader = Callable[[Cluster], float | None]
+type BoundReader = Callable[[SteadyStateLimits], Bound]
 
 
 class Bound(Struct, frozen=True):
@@ -163,7 +164,7 @@ class Measure(Struct, frozen=True):
     read_cluster: ClusterReader  # returns the current value, or None if unknown
     key: str = ""  # `MeasureKey` in reports; empty if not reported
     field: str = ""  # `Sample` field name; empty if not sampled
-    bound: Callable[[SteadyStateLimits], Bound] | None = None  # the steady-state limit
+    bound: BoundReader | None = None  # the steady-state limit
     # Reduces the values of several samples to the one that is compared with the limit.
     pick: Callable[[Sequence[float]], float] = statistics.median
 

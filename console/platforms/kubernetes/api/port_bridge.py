@@ -50,7 +50,7 @@ class _HttpPort(NamedTuple):
     """A local HTTP port that forwards to one pod port."""
 
     number: int
-    server: web.Server
+    server: "web.Server"  # noqa: UP037 - Creating the class would load it.
     listener: asyncio.Server
 
 

@@ -81,7 +81,7 @@ class Request(Struct, frozen=True):
 
 
 class Response(Struct, frozen=True):
-    result: RawResult
+    result: "RawResult"  # noqa: UP037 - Creating the class would load it.
     value: Any = None  # the value returned by a read
     found: tuple[Any, ...] = ()  # see `Operation.found`
     account_versions: tuple[tuple[int, int], ...] = ()
