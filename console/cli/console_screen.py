@@ -82,7 +82,6 @@ def show_console(
     If the operator chooses a drill, `open_drill` is called with its name after the console closes.
     """
     with pause_garbage_collection():
-        from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_options import DisplayOptions, HostServices
         from console.ui.app_runner import run_app

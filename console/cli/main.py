@@ -30,7 +30,7 @@ from .options.argument_aliases import correct_order, describe_misplaced
 from .options.option_types import check_values
 from .output.stale_reports import replace_stale_reports
 from .output.standard_streams import SIGNAL_CODE_BASE, ExitDecision, OutputLostError, open_standard_streams
-lazy from .commands.run import run as command
+lazy from .commands.run import run as default_command
 lazy from .options.usage_hints import describe_unknown_command, describe_unknown_option
 lazy from .output.unattended import replace_lost_watchdogs
 
@@ -202,7 +202,7 @@ def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
     if ctx.invoked_subcommand not in (*_HELP_COMMANDS, *_REPORTS_OVERDUE) and not ctx.meta.get(WANTS_HELP):
         replace_lost_watchdogs()
     if ctx.invoked_subcommand is None:
-        ctx.invoke(command)
+        ctx.invoke(default_command)
 
 
 def _check_data_access(ctx: click.Context) -> None:

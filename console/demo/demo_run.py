@@ -176,13 +176,7 @@ def _decide_status(demo_end: DemoEnd, fault: _FaultResult, view: View) -> tuple[
         return Status.REJECTED, demo_end.app_trial.reason
     if not fault.count:
         return Status.CONFIRMED, "demo completed"
-    subject = (
-        "the fault was"
-        if fault.count == 1
-        else "both faults were"
-        if fault.count == 2
-        else f"all {fault.count} faults were"
-    )
+    subject = {1: "the fault was", 2: "both faults were"}.get(fault.count, f"all {fault.count} faults were")
     unchecked = [] if _is_data_checked(view) else ["the data was not checked"]
     return Status.CONFIRMED, "; ".join([f"{subject} detected, and the cluster recovered", *unchecked, *unrun])
 

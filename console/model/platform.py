@@ -109,6 +109,10 @@ def load_traits(name: str = DEFAULT_PLATFORM) -> Traits:
     return import_platform(name).TRAITS if name in list_platform_names() else Traits(PLATFORM)
 
 
+def is_process_address(address: str) -> bool:
+    return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
+
+
 def format_kube_address(context: str, namespace: str, cluster: str) -> str:
     """Build the address for `--kube`, `--namespace` and `--cluster`. The context may contain slashes."""
     return f"{KUBE_SCHEME}{quote(context, safe='')}/{namespace}/{cluster}"

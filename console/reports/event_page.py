@@ -45,8 +45,9 @@ _TONE_BY_EFFECT = {Effect.AFFECTED: "bad", Effect.UNAFFECTED: "good", Effect.UNK
 def build_event_article(report: EventReport) -> Element:
     still_open, fixed = split_findings(report.findings)
     caveats = list(report.list_caveats())
-    is_severe = any(each.severity is not Severity.MEDIUM for each in still_open)
-    tone = "bad" if is_severe else "warn" if still_open or caveats or not report.disruptions else "good"
+    tone = "warn" if still_open or caveats or not report.disruptions else "good"
+    if any(_choose_tone(each) == "bad" for each in still_open):
+        tone = "bad"
     spans_days = len({format_utc_date(each.began_wall) for each in report.disruptions}) > 1
     format_time = format_utc_second if spans_days else format_utc_clock
     rows: list[TableRow] = [
@@ -98,11 +99,17 @@ def _build_impact(each: Disruption) -> Element:
     )
 
 
+def _choose_tone(finding: ReportFinding) -> str:
+    if finding.is_fixed:
+        return "good"
+    return "warn" if finding.severity is Severity.MEDIUM else "bad"
+
+
 def _build_findings(findings: Sequence[ReportFinding]) -> Iterator[Element]:
     if not findings:
         yield tag("section", "None.")
     for each in findings:
-        tone = "good" if each.is_fixed else "warn" if each.severity is Severity.MEDIUM else "bad"
+        tone = _choose_tone(each)
         badge = tag("span", "FIXED" if each.is_fixed else f"OPEN · {each.severity}", class_=f"badge {tone}")
         facts = (("Problem", each.problem), ("Status", each.status))
         rows: list[TableRow] = [(label, format_code(text)) for label, text in facts if text]

@@ -3,7 +3,16 @@
 import sys
 
 from console.model.exit_codes import ExitCode
-from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, Action, ClusterOption, GivenOptions, OpenError, Traits
+from console.model.platform import (
+    LOCAL_SCHEME,
+    TIUP_SCHEME,
+    Action,
+    ClusterOption,
+    GivenOptions,
+    OpenError,
+    Traits,
+    is_process_address,
+)
 
 lazy from .local.discovery import describe_running, find_servers
 lazy from .platform import ProcessPlatform
@@ -55,7 +64,7 @@ TRAITS = Traits(
     },
     find_nearby=_find_nearby,
     describe_nearby=_describe_nearby,
-    skips_login=lambda address: address.startswith((LOCAL_SCHEME, TIUP_SCHEME)),
+    skips_login=is_process_address,
     options=(
         ClusterOption(
             "--local",

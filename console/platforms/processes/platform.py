@@ -19,7 +19,7 @@ from console.faults.version_check import check_versions
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.fault_types import FAULTS
-from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
+from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError, is_process_address
 from console.model.vocabulary import FaultType
 from console.monitor.observe.instance_facts import InstanceFacts
 from console.settings import Settings
@@ -154,7 +154,7 @@ class ProcessPlatform(Platform[ProcessLab]):
         return any([await lab.get_shell(host).has_timer(injection_id) for host in lab.hosts])
 
     def owns(self, address: str) -> bool:
-        return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
+        return is_process_address(address)
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ProcessLab:
         if address.startswith(LOCAL_SCHEME):

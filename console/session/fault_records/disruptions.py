@@ -59,7 +59,7 @@ def add_measurements(disruption: Disruption, record: FaultRecord, cluster: Clust
         is_misdiagnosed=bool(record.injections) and record.is_misdiagnosed,
         cause="" if diagnosis is None else clean_line(_describe_cause(diagnosis, record), MAX_TEXT_CHARS),
         side_effects=tuple(dict.fromkeys(clean_line(name_side_effect(each)) for each in record.side_effects)),
-        effect=Effect.AFFECTED if headline else Effect.UNKNOWN if is_ongoing else _evaluate_effect(record, cluster),
+        effect=Effect.AFFECTED if headline else _evaluate_effect(record, cluster, is_ongoing=is_ongoing),
         headline="" if headline is None else clean_line(headline.describe(is_final=not is_ongoing)),
         headline_s=None if headline is None else round(headline.period.seconds, 1),
         is_lower_bound=headline is not None and (headline.period.is_lower_bound or headline.period.is_ongoing),
@@ -84,8 +84,10 @@ def _find_lone_app_headline(impact: ImpactSummary) -> Headline | None:
     return next(filter(None, (find_app_headline(name, app) for name, app in impact.apps.items())), None)
 
 
-def _evaluate_effect(record: FaultRecord, cluster: Cluster) -> Effect:
+def _evaluate_effect(record: FaultRecord, cluster: Cluster, *, is_ongoing: bool) -> Effect:
     """Without measured impact, clients count as unaffected only if nothing could have hidden it."""
+    if is_ongoing:
+        return Effect.UNKNOWN
     impact = record.impact
     is_covered = (
         impact.is_complete and not (impact.is_elsewhere or record.before) and impact.source is not Source.PROBES
