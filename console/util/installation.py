@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from .own_process import PACKAGE_ROOT
 
 RESTART_MESSAGE = "the console was updated or moved: restart it (reverts still work)"
-SOURCE_CHECK_PERIOD_S = 20.0  # only for the notice; injections, new screens and errors check for themselves
+SOURCE_CHECK_PERIOD_S = 60.0  # only for the notice; injections, new screens and errors check for themselves
 _SOURCE_SUFFIXES = (".py", ".tcss", ".toml")
 _stamps: dict[str, tuple[int, int] | None] = {}  # by path, as of startup
 
