@@ -1,6 +1,7 @@
 """Global fixtures that give each test a private state directory and hide the developer's config, keys and engine."""
 
 import gc
+import itertools
 import os
 import signal
 import subprocess
@@ -26,6 +27,7 @@ collect_ignore = ["kernel", "real"]
 
 RECORDS = Path(__file__).parent / "records"
 TIMEOUT_REPEAT_S = 20.0
+_TEST_NUMBERS = itertools.count()
 _HIDDEN_VARIABLES = (
     "ANTHROPIC_API_KEY",
     "ANTHROPIC_AUTH_TOKEN",
@@ -96,6 +98,12 @@ class SmallDisk:
     def read_only(self) -> None:
         """Remount the file system read-only, as a kernel does after a disk error."""
         subprocess.run(["mount", "-o", "remount,ro", self.folder], check=True)
+
+
+@pytest.fixture
+def tmp_path(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """An empty directory. pytest's own fixture lists all earlier ones to choose a name, which takes quadratic time."""
+    return tmp_path_factory.mktemp(f"test{next(_TEST_NUMBERS)}", numbered=False)
 
 
 @pytest.fixture(autouse=True)

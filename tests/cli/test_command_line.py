@@ -174,6 +174,7 @@ def test_broken_pipe_prints_no_error() -> None:
     assert result.stdout.strip() == "{"
 
 
+@pytest.mark.thorough
 def test_unusable_state_directory_is_a_one_line_error(tmp_path: Path) -> None:
     blocked = tmp_path / "file"
     blocked.write_text("in the way")
@@ -182,6 +183,7 @@ def test_unusable_state_directory_is_a_one_line_error(tmp_path: Path) -> None:
     assert "Traceback" not in result.stderr
 
 
+@pytest.mark.thorough
 def test_light_command_imports_no_heavy_module() -> None:
     code = (
         "import sys; from console.cli.main import run; run(['--version']);"
@@ -193,6 +195,7 @@ def test_light_command_imports_no_heavy_module() -> None:
     assert result.stdout.strip().endswith("[]")
 
 
+@pytest.mark.thorough
 def test_dumb_terminal_is_a_one_line_error() -> None:
     result = run_console("run", "--sim", TERM="dumb")
     assert result.returncode == ExitCode.USAGE

@@ -527,6 +527,7 @@ def test_verdict_waits_for_a_recovery_whose_wait_was_skipped() -> None:
     run_in_virtual_time(present())
 
 
+@pytest.mark.thorough
 def test_skipping_every_wait_is_not_a_deviation() -> None:
     async def present() -> GuidedDemo:
         async with open_virtual_session(seed=1) as session:

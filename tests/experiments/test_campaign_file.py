@@ -179,6 +179,7 @@ def test_a_matrix_has_every_combination_once(matrix: dict[str, list[int]]) -> No
     assert values == set(itertools.product(*matrix.values()))
 
 
+@pytest.mark.thorough
 @settings(max_examples=20)
 @given(st.sampled_from(["tikv0", "tikv1"]), st.integers(1, 600))
 def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:

@@ -113,7 +113,8 @@ def test_cut_link_is_not_counted_as_zero_sql_traffic(records: Path) -> None:
     assert not any(span.is_down for history in histories for span in history.spans)
 
 
-@parametrize_first_quick("seed", list(range(8)))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", list(range(8)))
 def test_cut_link_is_never_an_outage(seed: int) -> None:
     """Servers go silent and return up to 3s apart, and the platform up to 8s later."""
     rng = Random(seed)

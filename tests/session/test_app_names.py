@@ -135,6 +135,7 @@ def test_ticket_alerts_summary_and_model_name_the_app(outage: Outage) -> None:
     assert "billing and shop are unaffected" in outage.bundle
 
 
+@pytest.mark.thorough
 def test_blocked_app_is_critical_in_every_view(tmp_path: Path) -> None:
     blocked = run_outage(tmp_path, "mailer", counts=WAITING)
     status = build_cluster_status(blocked.during)
@@ -143,6 +144,7 @@ def test_blocked_app_is_critical_in_every_view(tmp_path: Path) -> None:
     assert blocked.ticket.severity == blocked.alerts[0].severity == "critical"
 
 
+@pytest.mark.thorough
 def test_replay_reports_each_app(outage: Outage) -> None:
     report = build_report(read_record(outage.recording))
     (incident,) = report["incidents"]
@@ -189,6 +191,7 @@ def test_status_waits_for_the_first_count_only(tmp_path: Path) -> None:
     assert seconds < 5  # The simulated session starts at 2s.
 
 
+@pytest.mark.thorough
 def test_status_waits_until_a_failing_app_is_decided(tmp_path: Path) -> None:
     data, _ = observe_status(tmp_path, {"mailer": DENIED})
     assert (data["level"], data["apps"]["mailer"]["state"]) == ("ORANGE", "down")
@@ -209,6 +212,7 @@ def test_status_does_not_wait_without_a_login(tmp_path: Path) -> None:
     assert seconds < 4
 
 
+@pytest.mark.thorough
 def test_injected_fault_shows_each_stalled_app(tmp_path: Path) -> None:
     async def run() -> View:
         apps = {"mailer": SERVED, "billing": SERVED}
@@ -229,6 +233,7 @@ def test_injected_fault_shows_each_stalled_app(tmp_path: Path) -> None:
         assert "billing" not in timer
 
 
+@pytest.mark.thorough
 def test_second_app_sends_another_alert(tmp_path: Path) -> None:
     async def run() -> list[str]:
         apps = {"mailer": SERVED, "billing": SERVED}
@@ -244,6 +249,7 @@ def test_second_app_sends_another_alert(tmp_path: Path) -> None:
     assert run_in_virtual_time(run()) == ["lab: mailer down", "lab: now billing and mailer down"]
 
 
+@pytest.mark.thorough
 def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     inspection = SqlInspection(
         transactions=(OpenTransaction("7", "alice", 30, "Idle", 1, "payroll.orders"),),
@@ -264,6 +270,7 @@ def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     assert not re.findall("mailer|billing|shop|alice|payro", repr((masked, outage.during, outage.after, outage.bundle)))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", ["[bold]x[/]", "界" * 64, "a. b", "<b>{0}</b>"], ids=["markup", "wide", "period", "tag"]
 )

@@ -14,7 +14,6 @@ import pytest
 
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.support.marks import parametrize_first_quick
 
 from .flights import Signals, SimFlight, read_signals, sort_signals
 
@@ -185,7 +184,8 @@ def _check_signal(flight: str, signal: str, earliest_s: float, latest_s: float, 
         )
 
 
-@parametrize_first_quick("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
 def test_pd_notices_in_ten_to_twenty_seconds(flight: str) -> None:
     """Heartbeats are 10 s apart, and Disconnected means one older than 20 s (docs/facts/tikv.md 0.9)."""
     _check_signal(flight, "in:PD disconnected", earliest_s=10.0, latest_s=20.3)

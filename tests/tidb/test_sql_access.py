@@ -154,6 +154,7 @@ async def run_console(home: Path, address: str = ADDRESS, cluster_id: int | None
     return access.login_problem
 
 
+@pytest.mark.thorough
 async def test_rejection_holds_for_concurrent_runs_and_other_addresses(log_in: AsyncMock, tmp_path: Path) -> None:
     problems = await asyncio.gather(*(run_console(tmp_path, f"127.0.0.1:{4000 + index}") for index in range(3)))
     assert log_in.call_count == 1
@@ -162,6 +163,7 @@ async def test_rejection_holds_for_concurrent_runs_and_other_addresses(log_in: A
     assert "first-password" not in record.name + record.read_text()
 
 
+@pytest.mark.thorough
 async def test_rejection_at_the_servers_is_remembered_and_spares_the_endpoint(
     log_in: AsyncMock, tmp_path: Path
 ) -> None:
@@ -184,6 +186,7 @@ async def test_other_credentials_or_cluster_get_a_login(log_in: AsyncMock, tmp_p
     assert log_in.call_count == 3
 
 
+@pytest.mark.thorough
 async def test_configured_address_is_not_tried_again_beside_another_cluster(log_in: AsyncMock, tmp_path: Path) -> None:
     for cluster_id in (7, 8):
         assert "was rejected" in await run_console(tmp_path, cluster_id=cluster_id, configured=ADDRESS)

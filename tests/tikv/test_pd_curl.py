@@ -42,6 +42,7 @@ def test_proxy_is_bypassed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert format_get("http://pd0:2379") == "curl --noproxy '*' http://pd0:2379/pd/api/v1/members"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "target"),
     [(None, "https://127.0.0.1:3000"), ("pd0", "--connect-to ::127.0.0.1:3000 https://pd0:3000")],

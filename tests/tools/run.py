@@ -24,7 +24,7 @@ DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix time after which remaining tests
 OUT_OF_TIME = "the time of CI was over"
 YIELDING = ["nice", "-n", "10"]
 CORES = min(4, os.cpu_count() or 1)
-UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # extra workers, since some tests wait on processes
+UNIT_OPTIONS = ["-n", str(CORES + 1), "--dist", "worksteal"]  # Some tests wait, but each worker collects every test.
 # Use a separate cache directory, because the unit and engine runs are concurrent.
 ENGINE_OPTIONS = ["-o", "addopts=--strict-markers -ra", "-o", "cache_dir=.pytest_cache/engine", "tests/engine"]
 SKIP_LOG_VARIABLE = "CHAOS_SKIP_LOG"
@@ -58,7 +58,7 @@ def main() -> int:
     skip_log = os.environ.pop(SKIP_LOG_VARIABLE, "")  # nested test runs must not inherit it
     if arguments == ["--longest"]:
         # The tests on two engines share a bridge address, so their group must stay on one worker.
-        return subprocess.call([*PYTEST, *UNIT_OPTIONS, "--dist", "loadgroup", "-m", "longest"])
+        return subprocess.call([*PYTEST, "-n", str(2 * CORES), "--dist", "loadgroup", "-m", "longest"])
     if arguments not in ([], ["--rest"], ["--rest", "unit"], ["--rest", "engine"]):
         return subprocess.call([*PYTEST, "-m", "not engine", *arguments])
     chosen = "thorough and not longest" if arguments else "not thorough and not longest"

@@ -61,6 +61,7 @@ async def test_compact_shows_all_five_panes() -> None:
             assert "ctrl+r" in ui.screen_text.splitlines()[0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(40, 10), (80, 24), (160, 48)])
 async def test_zoom_shows_pane_full_screen_until_esc(size: tuple[int, int]) -> None:
     async with open_app(size=size, view=fakes.build_diagnosed()) as ui:
@@ -182,6 +183,7 @@ async def test_notices_appear_in_the_footer_and_expire() -> None:
         assert "inject" in ui.read_text("Footer")
 
 
+@pytest.mark.thorough
 async def test_filters_belong_to_their_pane() -> None:
     async with open_app() as ui:
         # Filter the topology.
@@ -274,6 +276,7 @@ async def test_read_only_disables_fault_keys_with_notice() -> None:
         assert ui.session.list_calls("revert_all")
 
 
+@pytest.mark.thorough
 async def test_read_only_option_is_shown() -> None:
     async with open_app(read_only=True) as ui:
         assert "READ-ONLY" in ui.read_text("Header")

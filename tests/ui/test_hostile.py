@@ -131,6 +131,7 @@ async def test_hostile_details_are_sanitized() -> None:
         assert is_harmless(ui.screen_text)
 
 
+@pytest.mark.thorough
 async def test_failed_frame_does_not_end_the_console() -> None:
     """`open_failing_app` expects the error, which the app catches and raises again on exit."""
 

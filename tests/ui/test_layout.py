@@ -38,6 +38,7 @@ def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opene
     assert min(places.topology.height, places.throughput.height, places.diagnosis.height) >= 5
 
 
+@pytest.mark.thorough
 @given(
     columns=st.integers(72, 300),
     screen_rows=st.integers(20, 120),

@@ -195,6 +195,7 @@ def fail(*_):
     raise RuntimeError("it broke")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("key", "call"), [("d", "diagnose"), ("y", "toggle_load")], ids=["handler", "worker"])
 async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
     async with open_failing_app(FakeSession(fail_on=call)) as ui:

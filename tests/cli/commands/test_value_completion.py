@@ -5,13 +5,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from console.cli.commands import completion
 from console.demo.script import load_scripts
 from console.extras.drills.drill import load_drills
 from console.model.fault_types import FAULTS
 from console.session import game_master
 from console.sim.scenarios import load_scenarios
-from tests.support.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -37,7 +38,8 @@ def test_completions_match_accepted_values() -> None:
     assert set(completion.list_kinds()) == {*FAULTS, game_master.GAME_MASTER}  # the pseudo-type for a secret fault
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("line", "values"),
     [
         ("demo --scenario store-p", ["plain,store-partition", "plain,store-pause"]),

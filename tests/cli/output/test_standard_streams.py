@@ -103,6 +103,7 @@ def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     assert any("✓" in path.read_text(encoding="utf-8") for path in get_state_dir().rglob("*.md"))
 
 
+@pytest.mark.thorough
 def test_ascii_stream_still_redacts_secrets() -> None:
     """click bypasses the wrapped stream if it can, when that stream says that it is ASCII."""
     code = (

@@ -2,12 +2,15 @@
 
 from pathlib import Path
 
+import pytest
+
 from console.demo.tape.recording import _iterate_frames
 from console.demo.tape.virtual_session import FRAME_PERIOD_S
 from console.monitor.observe.record import read_record
 from console.session.replay.playback import ReplaySession
 
 
+@pytest.mark.thorough
 async def test_every_event_and_every_second_has_a_frame() -> None:
     record = read_record(Path(__file__).parents[2] / "records" / "kill_store_leader.jsonl.gz")
     session = ReplaySession(record)

@@ -49,6 +49,7 @@ async def test_a_command_chooses_its_mode():
     assert "docs/reference/faults.md: pause" in (await ask_command("/docs pause")).sources
 
 
+@pytest.mark.thorough
 async def test_misspelled_command_fails_but_path_is_treated_as_question():
     assert "did you mean '/status'?" in (await ask_command("/stauts")).error
     assert not (await ask_command("/tmp is full")).error

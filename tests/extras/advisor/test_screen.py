@@ -34,6 +34,7 @@ async def test_enter_runs_a_proposed_command_through_its_preview() -> None:
         assert driver.session.list_calls("inject") == []
 
 
+@pytest.mark.thorough
 async def test_esc_cancels_and_keeps_the_partial_answer() -> None:
     async with open_app(FakeSession(hold=asyncio.Event())) as driver:  # The answer stalls after its first chunk.
         await ask_question(driver, "what is wrong?")

@@ -34,6 +34,7 @@ async def test_form_submits_answer() -> None:
         assert len(driver.session.list_calls("next_chapter")) == 1
 
 
+@pytest.mark.thorough
 async def test_footer_shows_hint_key() -> None:
     async with open_app(view=fakes.build_drilling()) as driver:
         assert "space hint" in driver.read_text("Footer")

@@ -29,18 +29,21 @@ def slowed(factor: float) -> dict:
     return {"sql_s": factor, "sql_in_flight": round(factor)}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ramp_s", [120, 600])
 def test_latency_that_grows_slowly_is_detected(ramp_s: int) -> None:
     (incident,) = list_incidents(HEALTHY_MINUTE + [slowed(1 + 19 * t / ramp_s) for t in range(ramp_s)])
     assert incident.ended is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ramp_s", [120, 600])
 def test_errors_that_grow_slowly_are_detected(ramp_s: int) -> None:
     (incident,) = list_incidents(HEALTHY_MINUTE + [failing(NO_SUCH_TABLE, 60 * t // ramp_s) for t in range(ramp_s)])
     assert incident.ended is None
 
 
+@pytest.mark.thorough
 def test_long_outage_stays_open_and_does_not_hide_the_next() -> None:
     first, second = list_incidents(HEALTHY_MINUTE + [slowed(20)] * 300 + [NORMAL] * 25 + [slowed(8)] * 20)
     assert first.ended >= 360

@@ -22,6 +22,7 @@ def diagnose(pipeline: DiagnosisPipeline, stream: Stream, start: float, end: flo
     return pipeline.diagnosed[-1].diagnosis.hypotheses[0] if pipeline.diagnosed else None
 
 
+@pytest.mark.thorough
 def test_closed_port_is_no_partition_until_the_platform_lists_the_server_again() -> None:
     pipeline, stream = DiagnosisPipeline(), Stream()
     diagnose(pipeline, stream, 0, 15)
@@ -44,6 +45,7 @@ def test_port_that_was_never_open_may_belong_to_a_starting_server() -> None:
     assert diagnose(pipeline, stream, 2, 8).confidence <= MAX_UNVERIFIED_CONFIDENCE
 
 
+@pytest.mark.thorough
 def test_silent_port_is_no_pause_until_the_direct_probe_has_failed() -> None:
     pipeline, stream = DiagnosisPipeline(), Stream()
     confidences = {}
@@ -63,6 +65,7 @@ def test_silent_port_is_no_pause_until_the_direct_probe_has_failed() -> None:
     assert confidences[34] <= MAX_UNVERIFIED_CONFIDENCE < confidences[39]
 
 
+@pytest.mark.thorough
 def test_port_that_was_always_silent_is_no_pause_without_a_direct_result() -> None:
     pipeline, stream = DiagnosisPipeline(blind=True), Stream()
     stream.broken["tikv1", "status"] = SILENT_ANSWER

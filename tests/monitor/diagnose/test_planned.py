@@ -2,11 +2,12 @@
 
 from typing import Any
 
+import pytest
+
 from console.model.observation import DOCKER, Observation
 from console.monitor.diagnose.pipeline import DiagnosisPipeline
 from console.monitor.state import fold_all
 from tests.monitor.detect.builders import REFUSED_ANSWER, Stream
-from tests.support.marks import parametrize_first_quick
 
 
 def build_event(t: float, action: str, container_id: str, name: str, service: str, **attributes: str) -> Observation:
@@ -42,7 +43,8 @@ def test_recreated_container_replaces_the_old_one() -> None:
     assert container.state == "running"
 
 
-@parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
+@pytest.mark.thorough
+@pytest.mark.parametrize(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
 def test_planned_operation_has_info_severity(service: str, code: str) -> None:
     """A new container ID marks a planned change, even if the old container was killed (137) or failed (1).
 

@@ -57,6 +57,7 @@ APP_OUTAGES = [
 ]
 
 
+@pytest.mark.thorough
 def test_each_app_outage_matches_the_apps_own_log() -> None:
     pipeline = DiagnosisPipeline()
     named = []

@@ -175,6 +175,7 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
     assert diagnosed.diagnosis.commands == ("docker start lab-tikv1-1",)
 
 
+@pytest.mark.thorough
 def test_process_that_exits_is_not_described_as_killed() -> None:
     """Exit code 2 indicates a panic."""
     pipeline = start_pipeline()
@@ -214,6 +215,7 @@ def test_a_later_incident_mentions_the_ongoing_stall() -> None:
     assert evaluate_level(pipeline.cluster, [entry.incident for entry in pipeline.diagnosed]) is Level.ORANGE
 
 
+@pytest.mark.thorough
 def test_leader_transfer_and_return_are_one_incident() -> None:
     pipeline = start_pipeline()
     stream = Stream()

@@ -107,6 +107,7 @@ def test_outage_is_critical_and_has_the_figures_of_the_clients(name: str) -> Non
     check_outage(*OUTAGES[name])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("period_s", [5, 15])
 @pytest.mark.parametrize("before", [[], STEADY * 2], ids=["idle cluster", "client leaves"])
 def test_failing_monitoring_query_is_a_warning_until_a_client_fails(before: list[Counter], period_s: int) -> None:

@@ -16,7 +16,6 @@ from console.monitor.impact.attribution import FaultSpan, summarize_faults
 from console.monitor.state import fold
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from tests.support.impact import measure_impact
-from tests.support.marks import parametrize_first_quick
 
 from .simulation import BASELINE_S, FAULT_S, RECOVERY_S, SOURCES, Simulation
 
@@ -66,7 +65,8 @@ def check_source(simulation: Simulation, name: str) -> None:
     assert all(owned.count(loss) == 1 for loss in losses), context
 
 
-@parametrize_first_quick("kind", KINDS)
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.sampled(every=3)
 def test_the_impact_of_each_fault_type(kind: str) -> None:
     simulation = Simulation(seed=KINDS.index(kind))

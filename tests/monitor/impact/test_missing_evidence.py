@@ -29,7 +29,6 @@ from console.util.structs import replace
 from tests.suites.cluster.builders import judge
 from tests.support.gaps import add_gap
 from tests.support.impact import measure_impact
-from tests.support.marks import parametrize_first_quick
 
 from .clusters import FAULT_AT, build_cluster, build_stall, fold_rounds, summarize
 from .simulation import SOURCES, Simulation
@@ -100,7 +99,8 @@ def check_gaps(observations: list[Observation], fault: Period, seed: str, tolera
     return truth
 
 
-@parametrize_first_quick("name", list(FAULT_BY_RECORDING))
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", list(FAULT_BY_RECORDING))
 def test_gaps_never_improve_a_recording(name: str) -> None:
     sources = (YCSB, READER, "load tool", "consistency check")
     observations = [obs for obs in read_record(RECORDS / f"{name}.jsonl.gz").observations if obs.src in sources]

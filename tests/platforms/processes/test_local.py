@@ -28,6 +28,7 @@ from console.tikv.tls import NO_TLS
 from .conftest import MockServers, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 
+@pytest.mark.thorough
 async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
@@ -63,6 +64,7 @@ async def test_pause_and_stop_are_distinguished(servers: MockServers) -> None:
     assert all(map(is_listening, servers.status.values()))
 
 
+@pytest.mark.thorough
 async def test_consent_applies_to_one_cluster_id(servers: MockServers) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
@@ -99,6 +101,7 @@ def test_allow_requires_confirmation_and_is_audited(servers: MockServers, capsys
     assert all(word in printed for word in ('"allow"', '"revoke"', servers.id))
 
 
+@pytest.mark.thorough
 async def test_process_with_a_reused_pid_gets_no_signal(servers: MockServers) -> None:
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)

@@ -40,6 +40,7 @@ async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch
     await session.close("the test is over")
 
 
+@pytest.mark.thorough
 async def test_recording_beyond_frame_limit_plays_to_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """At four frames per second, the recording needs 240. Each time the limit is hit, every second one is dropped."""
     monkeypatch.setattr(playback, "MAX_FRAMES", 50)

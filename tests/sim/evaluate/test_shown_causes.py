@@ -59,6 +59,7 @@ def test_report_names_the_wrong_cause_and_its_duration() -> None:
     assert "night 10s: flapping tikv1, shown as partition tikv1 for 2.5s" in text
 
 
+@pytest.mark.thorough
 def test_cause_is_shown_from_its_diagnosis_until_its_incident_ends() -> None:
     """The store was killed at 15.2s, and started at 75.7s."""
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")

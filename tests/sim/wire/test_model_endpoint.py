@@ -71,6 +71,7 @@ async def test_response_streams_in_chunks_with_narrative_first(model_sim: SimSer
     assert message.usage.input_tokens > 10
 
 
+@pytest.mark.thorough
 async def test_thinking_comes_before_the_text(model_sim: SimServer) -> None:
     texts, message = await _ask_model(model_sim, "thinking")
     assert [b.type for b in message.content] == ["thinking", "text"]

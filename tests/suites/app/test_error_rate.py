@@ -70,7 +70,8 @@ def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_work
     assert trial.control == "the app still fails after a restart: its probes keep failing (HTTP 500)"
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("workers", "work_s", "quota", "message"),
     [(1, 0.01, 60, "rate-limits"), (2, 2.9, 10**6, "too slow"), (1, 1.3, 10**6, "too slow")],
     ids=["quota runs out", "two slow workers", "one slow worker"],

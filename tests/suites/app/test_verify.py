@@ -103,6 +103,7 @@ def is_after_first_fault(session: Session) -> bool:
     return count_faults(session) > 0
 
 
+@pytest.mark.thorough
 def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path, monkeypatch) -> None:
     verify = FakeVerify(monkeypatch, lambda _: True)
     with pytest.raises(NotReadyError, match="fails with no active fault: exit code 1: transfer 7 was booked twice"):

@@ -96,6 +96,7 @@ def test_command_without_any_effect_is_inconclusive(run_during) -> None:
     assert result["explanation"].startswith("No server restarted")
 
 
+@pytest.mark.thorough
 def test_interrupt_reports_the_running_command(run_during) -> None:
     result = run_during(exit_code=None)
     assert result["result"] == "INCONCLUSIVE"

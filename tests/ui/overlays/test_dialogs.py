@@ -178,6 +178,7 @@ async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
         assert ui.session.list_calls("inject") == [("latency", "tikv2", {"delay": 250.0, "jitter": 10.0}, 120.0)]
 
 
+@pytest.mark.thorough
 async def test_inapplicable_fault_type_opens_target_picker() -> None:
     """client-paused cannot target the selected store, only the ycsb client."""
     async with open_app() as ui:
@@ -323,6 +324,7 @@ async def test_details_and_filter_work_by_command() -> None:
 # arming
 
 
+@pytest.mark.thorough
 async def test_arming_needs_a_reason() -> None:
     async with open_app(view=fakes.build_disarmed()) as ui:
         assert "DISARMED" in ui.read_text("#faults")
@@ -346,6 +348,7 @@ async def test_preview_shows_the_refusal_while_disarmed() -> None:
         assert "arm it first" in ui.read_text("PreviewForm Sheet")
 
 
+@pytest.mark.thorough
 async def test_dialogs_fit_the_smallest_screen() -> None:
     async with open_app(size=(80, 24), view=replace(fakes.build_view(), disarmed="")) as ui:
         await ui.press("f")
@@ -356,6 +359,7 @@ async def test_dialogs_fit_the_smallest_screen() -> None:
         assert ui.overlay.size.width <= 80
 
 
+@pytest.mark.thorough
 async def test_command_typed_in_one_burst_is_executed() -> None:
     from textual import events
 
@@ -369,6 +373,7 @@ async def test_command_typed_in_one_burst_is_executed() -> None:
         assert ui.overlay is None
 
 
+@pytest.mark.thorough
 async def test_notice_leaves_the_keys_visible_and_only_a_failure_follows_to_another_screen() -> None:
     async with open_app() as ui:
         await ui.press("d")  # Diagnose, which shows the fake session's reply.
@@ -387,6 +392,7 @@ async def test_notice_leaves_the_keys_visible_and_only_a_failure_follows_to_anot
         assert ui.notice == ""
 
 
+@pytest.mark.thorough
 async def test_a_number_below_zero_can_be_typed_where_it_is_allowed() -> None:
     async with open_app() as ui:
         assert isinstance(ui.app.screen, ConsoleScreen)
@@ -408,6 +414,7 @@ async def test_keys_that_come_before_the_next_frame_reach_a_new_dialog() -> None
         assert ui.overlay.fault.kind == "partition"
 
 
+@pytest.mark.thorough
 async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
     async with open_app() as ui:
         await ui.press("j", "f", "enter")

@@ -7,6 +7,7 @@ from console.ui.overlays.preview import PreviewForm
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [(), ("L",), ("e",)], ids=["dashboard", "audit log", "experiments"])
 async def test_click_behind_a_dialog_does_not_take_the_keyboard(keys: tuple[str, ...]) -> None:
     async with open_app() as ui:

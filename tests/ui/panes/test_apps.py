@@ -93,6 +93,7 @@ def test_ongoing_impact_refines_the_state_unless_it_is_outdated(impact_type: Imp
     assert list_states(add_period(age_s=20)) == ["a served", "z served"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [*SIZES, (60, 18)])
 async def test_every_app_is_reachable_and_the_rest_is_counted(size: tuple[int, int]) -> None:
     names = list_tenants(50)
@@ -111,6 +112,7 @@ async def test_every_app_is_reachable_and_the_rest_is_counted(size: tuple[int, i
         assert seen == set(names)
 
 
+@pytest.mark.thorough
 async def test_full_screen_and_filter() -> None:
     async with open_app(view=build_apps(*list_tenants(38), *LONG_NAMES, down=["tenant7"]), size=(160, 48)) as ui:
         await ui.press("shift+tab", "z")
@@ -131,6 +133,7 @@ async def test_names_are_text_and_keep_the_columns_aligned(size: tuple[int, int]
         assert "\x1b" not in ui.screen_text
 
 
+@pytest.mark.thorough
 @given(text=st.text("ab_订单", max_size=64), limit=st.integers(0, 70))
 def test_clipped_name_fits(text: str, limit: int) -> None:
     clipped = clip_middle(text, limit)
@@ -228,6 +231,7 @@ def test_drill_shows_the_same_measurements() -> None:
     assert list_states(remove_opinion(view)) == ["catalog down", "billing served"]
 
 
+@pytest.mark.thorough
 async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
     async with open_app(view=build_polled(lambda _: AppRound(ROUND_S))) as ui:
         assert read_words(ui) == f"6 Apps {NO_APPS}"

@@ -66,6 +66,7 @@ async def test_topology_shows_every_signal() -> None:
     assert "down 36" in text
 
 
+@pytest.mark.thorough
 async def test_row_order_is_independent_of_response_order() -> None:
     view = fakes.build_crowded(12)
     backwards = dict(reversed(list(view.cluster.stores.items())))
@@ -236,6 +237,7 @@ async def test_timer_shows_when_pd_noticed(size: tuple[int, int]) -> None:
         assert re.search(r"PD noticed[ ━●]+17\.2s", ui.read_text("#timer"))
 
 
+@pytest.mark.thorough
 async def test_diagnosis_streams_then_ranks() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(160, 60)) as ui:
         assert "streaming" in ui.read_text("#diagnosis")
@@ -279,6 +281,7 @@ async def test_failure_is_one_clear_line() -> None:
     assert "✖ rate limited, asked again in 20s" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("status", "message"),
     [(DiagnosisStatus.STREAMING, "reading the evidence for 23s"), (DiagnosisStatus.FAILED, "failed")],
@@ -393,6 +396,7 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     assert "Next test dmesg or State.OOMKilled" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("model_fault", "rules_then", "headline", "remark"),
     [
@@ -455,6 +459,7 @@ async def test_filter_matches_names_and_states_but_not_metrics() -> None:
         assert "no row matches the filter" in ui.read_text("#topology")
 
 
+@pytest.mark.thorough
 async def test_unobserved_component_is_shown_as_unknown() -> None:
     blind = fakes.build_blind()
     late = {n: replace(s, ok=False, last_ok=NOW - 30) for n, s in blind.cluster.sources.items()}
@@ -474,6 +479,7 @@ async def test_header_shows_silent_or_stopped_workload() -> None:
     assert "load off" in await read_pane(fakes.build_view(load_on=False), "Header")
 
 
+@pytest.mark.thorough
 async def test_words_are_not_truncated_at_100x30() -> None:
     async with open_app(size=(100, 30)) as ui:
         for state in ("detected", "starting", "diagnosed", "healthy"):

@@ -41,6 +41,7 @@ def build_view(result: ConnectResult, age_s: float = 0) -> View:
     return replace(view, incidents=(INCIDENT,), verdicts={"i1": DIAGNOSIS})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 @pytest.mark.parametrize(
     ("result", "label"), [(ConnectResult.ACCEPTED, "● endpoint"), (ConnectResult.SILENT, "✖ endpoint ─")]

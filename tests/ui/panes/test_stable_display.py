@@ -108,6 +108,7 @@ async def test_an_outage_in_the_store_counters_is_not_called_no_load() -> None:
     assert " 0 req/s" in read_header(view, columns=160)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 async def test_an_unknown_state_keeps_the_last_known_one_dimmed_with_its_age(size: tuple[int, int]) -> None:
     known = fakes.build_explained()

@@ -5,6 +5,8 @@ kill of tikv1. It has 4,812 checked operations, 7 writes with unknown outcomes, 
 client 5 writes 44 at 291.9s, and client 3 still reads 41 at 294.4s.
 """
 
+import pytest
+
 from console.model.consistency import CheckRequest, CheckTick
 from console.model.fault import Refusal
 from console.ui.screens.consistency import ConsistencyScreen, draw_lanes
@@ -38,6 +40,7 @@ async def test_a_wide_bar_has_the_longest_write_gap() -> None:
         assert "longest write gap 12.0s" in ui.screen_text
 
 
+@pytest.mark.thorough
 async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as ui:
         assert "4,812 operations checked, 7 writes got no response, no violation" in ui.read_text("#throughput")

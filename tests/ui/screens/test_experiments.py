@@ -11,6 +11,7 @@ from tests.ui import fakes
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 async def test_running_experiment_requires_second_enter() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.press("e")
@@ -27,6 +28,7 @@ async def test_running_experiment_requires_second_enter() -> None:
         assert ui.session.list_calls("run_experiment") == [("domain-n-1",)]
 
 
+@pytest.mark.thorough
 async def test_moving_the_cursor_cancels_the_confirmation() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.press("e", "enter", "j", "enter")

@@ -1,9 +1,12 @@
 """Test the audit log and KPI screens."""
 
+import pytest
+
 from console.ui.widgets.chart import draw_sparkline
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
     """The sample log lists rows 4 to 1, newest first. Row 3 records a kill of tikv1."""
     async with open_app() as ui:

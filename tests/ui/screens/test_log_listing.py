@@ -40,6 +40,7 @@ def find_row(ui: Driver, text: str) -> int:
     return next(y for y, row in enumerate(ui.read_text("#log").splitlines()) if text in row)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", ["ctrl+c", "c"])
 async def test_keyboard_selection_copies_original_lines(key: str, tmp_path: Path) -> None:
     async with open_app(LoggingSession(), copied_file=tmp_path / "copied.txt") as ui:
@@ -55,6 +56,7 @@ async def test_keyboard_selection_copies_original_lines(key: str, tmp_path: Path
         assert "following" in ui.read_text("#log")
 
 
+@pytest.mark.thorough
 async def test_selection_can_shrink_and_extend_beyond_screen() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter", "v", "up", "up", "down")
@@ -133,6 +135,7 @@ async def test_without_selection_c_shows_hint_and_ctrl_c_quits() -> None:
         assert ui.app.shutdown.begun
 
 
+@pytest.mark.thorough
 async def test_ctrl_c_does_not_quit_if_quit_is_rebound() -> None:
     async with open_app(LoggingSession(), keymap={"quit": "ctrl+x"}) as ui:
         await ui.press("ctrl+c")

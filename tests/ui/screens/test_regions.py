@@ -66,6 +66,7 @@ async def test_many_stores_get_a_summary_and_a_list() -> None:
         assert "tikv2 (lagging)" in read_row(ui, region=1004)
 
 
+@pytest.mark.thorough
 async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         await ui.press("r", "space")

@@ -84,6 +84,7 @@ async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
         assert "console.db: disk I/O error" in ui.read_text("#reports")
 
 
+@pytest.mark.thorough
 async def test_reports_command_opens_screen_and_kill_switch_works() -> None:
     async with open_app(size=(80, 24)) as ui:
         await ui.run_command("reports")

@@ -126,6 +126,7 @@ async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
         assert ui.is_screen(Dashboard)
 
 
+@pytest.mark.thorough
 async def test_signal_source_is_labeled_pods_on_kubernetes() -> None:
     view = fakes.build_detected()
     async with open_app(view=replace(view, cluster=replace(view.cluster, platform="kubernetes")), size=(160, 48)) as ui:

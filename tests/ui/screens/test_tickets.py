@@ -36,6 +36,7 @@ async def test_a_key_acts_on_the_ticket_under_the_cursor(key: str, action: Ticke
         assert ui.notice == f"T1: {action}"
 
 
+@pytest.mark.thorough
 async def test_a_note_asks_for_its_text() -> None:
     async with open_app(view=fakes.build_detected()) as ui:
         await ui.press("i")

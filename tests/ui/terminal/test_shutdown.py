@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from console.model.exit_codes import ExitCode
-from tests.support.marks import parametrize_first_quick
 
 from .pty_app import Terminal
 
@@ -20,7 +19,8 @@ def list_closes(calls: Path) -> list[str]:
     return [row for row in calls.read_text().splitlines() if row.startswith("close")]
 
 
-@parametrize_first_quick("exit_signal", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+@pytest.mark.thorough
+@pytest.mark.parametrize("exit_signal", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
 def test_signals_close_the_session_and_restore_the_terminal(exit_signal: signal.Signals, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:

@@ -41,6 +41,7 @@ def test_clean_text_has_no_control_characters(text: str) -> None:
     assert not {unicodedata.category(ch) for ch in clean_text(text)} & {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 
 
+@pytest.mark.thorough
 @given(TEXT_STRATEGY, st.integers(-30, 30))
 def test_cut_and_pad_respect_width(text: str, size: int) -> None:
     spans = line((text, "t"), ("tail", "dim"))

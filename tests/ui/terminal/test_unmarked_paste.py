@@ -65,6 +65,7 @@ def test_no_key_that_changes_the_cluster_directly_counts_as_navigation() -> None
     assert {key.id for key in KEY_TABLE if key.changes_cluster and key.only_navigates} == {"inject", "arm", "tasks"}
 
 
+@pytest.mark.thorough
 async def test_confirmation_counts_only_after_its_question_was_drawn() -> None:
     async with open_app() as ui:
         await ui.run_command("inject kill tikv0")

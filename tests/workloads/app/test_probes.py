@@ -86,6 +86,7 @@ async def test_a_request_follows_the_conventions_of_curl(tmp_path: Path, monkeyp
     assert document.headers["User-Agent"] == "me"
 
 
+@pytest.mark.thorough
 async def test_secrets_of_the_request_are_redacted_when_the_app_echoes_them() -> None:
     secrets = ["plum-tree-one", "plum-tree-two", "plum-tree-three", "plum-tree-four"]
     with serve_http(LocalHttp(LocalResponse(500, " and ".join(secrets)))) as url:

@@ -162,6 +162,7 @@ async def test_local_messages_api_without_schema_suggests_openai(
 ANSWER = json.dumps(fill_schema(build_answer_schema(), "a kill of tikv1"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("text_format", ["{}", "```json\n{}\n```", "<think>{{maybe}}</think>Here it is: {} Good luck."])
 @pytest.mark.parametrize(
     ("api", "rejected"),

@@ -77,6 +77,7 @@ async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEnd
     assert tokens_in == sorted(tokens_in)
 
 
+@pytest.mark.thorough
 async def test_every_request_stays_under_6000_tokens(endpoint: ScriptedEndpoint) -> None:
     """Both the evidence and each tool result exceed their budgets."""
     endpoint.behaviour.default = "looks"
