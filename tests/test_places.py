@@ -42,7 +42,7 @@ from console.sim.evaluate.staged_faults import STAGED_FAULTS
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
-RECORDING_FORMAT_PAGE = ROOT / "docs/reference/recording-format.md"
+RECORDING_FORMAT_PAGE = ROOT / "docs/internals/recording-format.md"
 VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/monitor/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
@@ -137,7 +137,7 @@ def test_every_diagnosis_value_is_documented() -> None:
     text = " ".join(RECORDING_FORMAT_PAGE.read_text(encoding="utf-8").split())
     listed = text.split("Values of `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
-        "the words of docs/reference/recording-format.md are those of DIAGNOSIS_WORDS, in their order"
+        "the words of docs/internals/recording-format.md are those of DIAGNOSIS_WORDS, in their order"
     )
 
 

@@ -1,6 +1,6 @@
 """Defines observations, the timestamped facts from which all cluster state is derived.
 
-See docs/reference/recording-format.md.
+See docs/internals/recording-format.md.
 """
 
 from collections.abc import Mapping

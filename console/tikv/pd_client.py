@@ -42,7 +42,7 @@ Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 class PdResponse(Struct, frozen=True):
     member: str
-    # 0 if there was no response. `error` then holds one of the error names in docs/reference/recording-format.md.
+    # 0 if there was no response. `error` then holds one of the error names in docs/internals/recording-format.md.
     status: int = 0
     body: Any = None  # the decoded JSON, or the text of an error response
     text: str = ""

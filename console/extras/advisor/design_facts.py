@@ -21,7 +21,7 @@ from .fact import AdviceRequest, Fact
 KINDS_FILE = Path(__file__).parent / "change_kinds.toml"
 CLUSTER_KIND = "cluster"
 MIN_KIND_SCORE = 0.5  # minimum combined similarity of the nearest examples
-ARCHITECTURE_PAGE = "docs/architecture.md"
+ARCHITECTURE_PAGE = "docs/internals/architecture.md"
 EXTENDING_PAGE = "docs/internals/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
 CLUSTER_DESIGN = (
@@ -149,7 +149,7 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
 
 
 def _load_packages() -> dict[str, code_index.Description]:
-    """Return each package's row from the table in docs/architecture.md."""
+    """Return each package's row from the table in docs/internals/architecture.md."""
     rows = manual_pages.split_lines(manual_pages.load_pages().get(ARCHITECTURE_PAGE, ""))
     packages = {}
     for row in rows:

@@ -29,5 +29,5 @@ BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
 LOAD_FAULTS = tuple(kind for kind, fault in FAULTS.items() if fault.adds_load)
 SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
-# All fault names that a diagnosis can use (docs/reference/recording-format.md).
+# All fault names that a diagnosis can use (docs/internals/recording-format.md).
 DIAGNOSIS_WORDS = tuple(word for word in FaultType if word not in SAME_AS)

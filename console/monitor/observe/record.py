@@ -28,7 +28,7 @@ _PART_NAME = re.compile(r"([^.]+)(?:\.(\d{1,9}))?\.jsonl(?:\.gz)?")
 
 
 class RecordLine(msgspec.Struct):
-    """One line of a recording (docs/reference/recording-format.md)."""
+    """One line of a recording (docs/internals/recording-format.md)."""
 
     t: float
     src: str

@@ -5,7 +5,7 @@ from console.model.observation import HttpResponse, Observation, Reach
 from console.model.servers.state import NEVER_PROBED, Probe
 from console.util.structs import replace
 
-# Assumed duration of a timed-out request if the recording has none (docs/reference/recording-format.md).
+# Assumed duration of a timed-out request if the recording has none (docs/internals/recording-format.md).
 SILENCE_S = 2.0
 PATH_JUMP_MS = 100.0  # enough to make a probe miss the deadline that it had before
 MAX_PATH_AGE_S = 15.0

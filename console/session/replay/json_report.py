@@ -25,7 +25,7 @@ def build_report(
     reveal: bool = False,
     passed: Callable[[float], None] = lambda _: None,
 ) -> dict[str, Any]:
-    """Return the JSON object described in docs/reference/recording-format.md, with times on the recording's clock."""
+    """Return the JSON object described in docs/internals/recording-format.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
     incidents = list_incidents(pipeline)
     report: dict[str, Any] = {

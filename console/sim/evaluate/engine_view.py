@@ -86,7 +86,7 @@ class EngineView:
     Args:
         probe_pace: The pace of the observer's probes, whose poll rate also applies to container lists and stats.
         is_session: If true, emit everything that a session observes. Otherwise, emit only the subset that the recorder
-            in `docs/reference/recording-format.md` captures.
+            in `docs/internals/recording-format.md` captures.
     """
 
     def __init__(

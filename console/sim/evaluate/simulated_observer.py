@@ -2,7 +2,7 @@
 
 Observation kinds, fields, periods and deadlines match the real sources. Requests go through `sim/virtual_client.py`
 instead of sockets. There are three styles: a normal session, a session with an idle operator, and the recorder
-described in `docs/reference/recording-format.md`, which has fewer kinds and omits round-trip times and unchanged
+described in `docs/internals/recording-format.md`, which has fewer kinds and omits round-trip times and unchanged
 responses.
 """
 
@@ -38,7 +38,7 @@ from .simulated_reader import SimReader
 
 Style = Literal["session", "at-rest", "recorder"]
 ObservationHandler = Callable[[Observation], None]
-RECORDER_PERIOD_S = 0.25  # targets are polled sequentially; the deadline is from docs/reference/recording-format.md
+RECORDER_PERIOD_S = 0.25  # targets are polled sequentially; the deadline is from docs/internals/recording-format.md
 RECORDER_DEADLINE_S = 2.0
 RECORDER_SLOW_PERIOD_S = 1.0
 POLL_PERIOD_S = 2.0

@@ -1,7 +1,7 @@
 """A pooling HTTP/1.1 client for container engines, Kubernetes API servers, PD and stores.
 
 The client does not follow redirects, store cookies, decompress bodies or read environment variables. Errors use the
-same names as in httpx, and those names appear in recordings (docs/reference/recording-format.md).
+same names as in httpx, and those names appear in recordings (docs/internals/recording-format.md).
 """
 
 import asyncio

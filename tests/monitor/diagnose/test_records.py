@@ -1,7 +1,7 @@
 """Test the diagnosed fault, component and times for recordings of a real cluster.
 
 A source is a source of observations. Data-plane mode (`blind`) hides the engine's command events, paused states,
-networks and statistics. `reveal` adds the injected fault and a score. See docs/reference/recording-format.md.
+networks and statistics. `reveal` adds the injected fault and a score. See docs/internals/recording-format.md.
 """
 
 from dataclasses import dataclass
