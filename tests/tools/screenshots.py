@@ -107,6 +107,8 @@ async def main() -> int:
         await _take_result(name, command)
     take_sign_off()
     await _take_overview_and_preview(WIDE_SIZE)
+    await _take_screen("details", WIDE_SIZE, "j", "enter")
+    await _take_screen("tasks", WIDE_SIZE, "n")
     await _take_experiment(WIDE_SIZE)
     await _take_detection("kubernetes", WIDE_SIZE, address="kube:///", sim=True)
     with SimServer(seed=SEED, hosts=3) as server:
@@ -156,6 +158,18 @@ async def _take_overview_and_preview(size: tuple[int, int]) -> None:
         await pilot.press("enter")
         await _pause(pilot, 1.2)
         _save("preview", app.export_screenshot(title="Chaos Console"))
+        await live.close("the picture is taken")
+
+
+async def _take_screen(name: str, size: tuple[int, int], *keys: str) -> None:
+    """Take a screenshot of the screen that the keys open on a healthy cluster."""
+    app, session = await _create_app()
+    async with app.run_test(size=size) as pilot:
+        live = await session()
+        await _wait_until(pilot, lambda: len(live.view().cluster.workload.intervals) >= 25)
+        await pilot.press(*keys)
+        await _pause(pilot, 3.0)
+        _save(name, app.export_screenshot(title="Chaos Console"))
         await live.close("the picture is taken")
 
 
