@@ -1,6 +1,31 @@
-"""One predicate for each row of "What opens an incident" in `docs/reference/sql-outages.md`, in the same order.
+"""The rules that open a SQL incident. "What opens an incident" in `docs/reference/sql-outages.md` has examples.
 
 Each needs positive evidence. Lower traffic alone is none, because clients also finish and go idle.
+
+Rates come from TiDB's metrics over the last 4s. The long baseline (`normal`) is the median of up to 30 healthy minutes.
+The recent baseline trails by about 12s, and includes background work. Database time is the time spent in statements per
+second, measured in sessions, and counts as extra once latency triples, overall or for one statement type.
+
+    has_cluster_errors      Errors that are never normal fail 2% of statements, or 40% of one write type.
+    has_mostly_errors       Errors that are not routine fail 80% of statements.
+    has_new_errors          Errors fail 2% of statements, or 40% of one write type. Over 12s, their share has tripled,
+                            or risen by 40 points.
+    has_rising_errors       Without app counts: errors that are not routine have tripled for 4s, whatever their share.
+    has_replaced_successes  Routine errors, such as duplicate keys, are new and replace 10% of the successes, overall or
+                            of one type.
+    has_failed_logins       They have tripled. Traffic or connections are 25% below the long baseline, or over 10 logins
+                            fail per second.
+    has_late_statements     1.5 extra sessions beyond the background work of the last 2 minutes (or of now, if 3
+                            sessions of an app wait), and 25% fewer statements finish on time than at any recent moment.
+    has_general_slowdown    1.5 extra sessions against the long baseline, and 80% of the most frequent statement type is
+                            late, at less than twice the traffic.
+    has_lock_queue          1.5 extra sessions wait for locks. Their statements are unfinished or take 128ms, or
+                            throughput has halved.
+    has_backlog             10 extra sessions run such statements, not counting quota waits.
+    has_quota_queue         At startup: 3 sessions wait for a quota, for 2s per statement on the cluster.
+    is_endpoint_failing     Two timeouts in a row, or three failures in six probes.
+
+Failures need 0.5 per second, in three scrapes. A slowdown must hold for 4.5s, unless statements have stalled.
 """
 
 from collections.abc import Sequence

@@ -7,6 +7,19 @@ A load tool or a probe is always trying. A SQL app's attempts are its errors and
 have only totals, so there an attempt is a failed statement, a failed login beyond those of health checks, or a waiting
 session beyond those that always wait. A few successes are taken for monitoring queries, unless the apps are counted.
 So are a few errors that have not replaced any successes. They leave an outage in doubt, which is only a warning.
+
+In TiDB's totals, the limits are:
+
+- Failed statements count from the third, if they are at most 60s apart. A `BEGIN` or `ROLLBACK` around one is no
+  success.
+- Waiting sessions count once there are three more than while clients were served. When traffic has just stopped, one
+  more suffices if three sessions, or all, are waiting. Sessions that read from the stores, wait for a quota or run DDL
+  are left out, because they may be exports.
+- Failed logins count at three times the usual rate, or above 10 per second without earlier traffic.
+- Up to one success per second is taken for monitoring, if that is under 30% of the attempts. So is up to one error per
+  2s, with fewer than three at once.
+- An outage ends with the first success, or with the last attempt if none follows within 10s or three times the longest
+  backoff.
 """
 
 import math
