@@ -1,7 +1,7 @@
 """Ranked full-text search of the manual, using SQLite FTS5 with BM25 and the Porter stemmer.
 
 A question becomes a list of clauses, whose scores add up. A clause holds alternative phrases, such as a word and its
-synonyms, and only its best match counts.
+synonyms, and only its best match counts. Embeddings are not used, because they would add 130 MB of dependencies.
 
 Users rarely ask in the manual's words, so each section is also indexed with the needs that it answers, from
 `manual_needs.toml` (document expansion). They are never shown.
