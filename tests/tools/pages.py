@@ -10,7 +10,7 @@ from console.faults.revert.next_step import PERIOD_S, SLOW_PERIOD_S, STUCK_PERIO
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
 from console.suites.app.drivers import DRIVER_FIXES, READ_TIMEOUT_S
-from console.ui.keys import KEY_TABLE, Key, list_keys
+from console.ui.keys import KEY_TABLE, Key, Where, list_keys
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 DOCS_FOLDER = Path(__file__).resolve().parents[2] / "docs"
@@ -18,28 +18,94 @@ DOCS_FOLDER = Path(__file__).resolve().parents[2] / "docs"
 
 KEYS_INTRODUCTION = """# Keybindings
 
-Press `?` for the current screen's main keys, then `tab` for all of them. Parentheses show the action name and its
-command.
+Press `?` for the current screen's main keys, then `tab` for all of them.
+
+## Main keys
+
+| Key | Action |
+| --- | --- |
+{main_keys}
+
+With a Russian, Ukrainian, Greek, Hebrew, Arabic, Korean or Thai layout, press the key in the US position. If `q` does
+not quit, press `ctrl+q`.
 
 ## Remap a key
 
-Set the action's name to the new key under [`[screen.keys]`](configuration.md). `ctrl+r` is always the kill switch.
+The lists below give each key's action name in parentheses. Assign your keys to it in the
+[config file](configuration.md). `ctrl+r` is always the kill switch.
+
+```toml
+[screen.keys]
+diagnose = "d,f5"
+"pane(1)" = "f2"
+```
+
+Keys that share a name on one screen differ in an argument: the pane number, or the seconds of a `step`, as in
+`step(-10)`. Otherwise, it is `-1` for previous, left, shorter or zoom in, and `1` for the opposite.
+Many names are also commands, such as `:diagnose`.
 """
+MAIN_ACTIONS = {
+    "help": "Show the keys of this screen",
+    "quit-soft": "Revert your faults and quit",
+    "kill": "Kill switch: revert all your faults and disarm",
+    "down": "Select the next server or row",
+    "choose": "Open its details",
+    "back": "Go back",
+    "inject": "Inject a fault",
+    "undo": "Revert the active fault",
+    "load": "Start or stop the workload",
+    "tasks": "Run a test, a demo or tuning",
+    "zoom": "Toggle full screen for a pane",
+    "command": "Enter a command, with completion",
+}
+# The scopes under each heading. Those that are missing here go under `OTHER_KEYS_HEADING`.
+SCOPES_BY_HEADING = {
+    Where.DASHBOARD.value: (Where.DASHBOARD, Where.TOPOLOGY, Where.FAULTS, Where.DIAGNOSIS, Where.DISCONNECTED),
+    Where.SCREEN.value: (Where.SCREEN,),
+    Where.APP.value: (Where.APP,),
+    Where.LIST.value: (Where.LIST, Where.PAIR, Where.OVER),
+    Where.DIALOG.value: (Where.DIALOG,),
+    Where.TASKS.value: (Where.TASKS,),
+    Where.TEST.value: (Where.TEST, Where.CHECKLIST, Where.RESULTS),
+    Where.DEMO.value: (Where.DEMO, Where.SUMMARY),
+    Where.REPLAY.value: (Where.REPLAY,),
+    Where.INCIDENTS.value: (Where.INCIDENTS,),
+}
+OTHER_KEYS_HEADING = "Other screens"
 
 
 def build_keys_page() -> str:
-    """Return the keybindings page, with keys grouped by context."""
-    lines = [KEYS_INTRODUCTION]
-    for where in dict.fromkeys(k.where for k in KEY_TABLE):
-        lines += [f"## {where.value}", "", *(_format_key(k) for k in list_keys(where) if k.keys or k.verb), ""]
-    return "\n".join(lines)
+    """Return the keybindings page: the main keys, and then every key and command.
+
+    `console/extras/advisor/key_names.py` parses the list items to tell users what a key does.
+    """
+    rows = []
+    for action, text in MAIN_ACTIONS.items():
+        key = next(key for key in KEY_TABLE if key.id == action)
+        rows.append(f"| `{key.first_key}` | {text} |")
+    lines = [KEYS_INTRODUCTION.format(main_keys="\n".join(rows))]
+
+    placed = {where for scopes in SCOPES_BY_HEADING.values() for where in scopes}
+    others = tuple(where for where in Where if where not in placed)
+    for heading, scopes in {**SCOPES_BY_HEADING, OTHER_KEYS_HEADING: others}.items():
+        keys = [key for where in scopes for key in list_keys(where) if key.keys]
+        lines += [f"## {heading}", "", *(_format_key(key, heading) for key in keys), ""]
+
+    commands = [f"- `{_format_command(key)}`: {key.help}" for key in KEY_TABLE if key.verb and not key.keys]
+    return "\n".join([*lines, "## Commands without a key", "", *commands, ""])
 
 
-def _format_key(key: Key) -> str:
-    command = f":{key.verb} {key.usage}".strip()
-    if not key.keys:
-        return f"- `{command}`: {key.help} (`{key.id}`)"
-    return f"- `{key.key_text}`: {key.help} (`{key.id}`{f', `{command}`' if key.verb else ''})"
+def _format_key(key: Key, heading: str) -> str:
+    """Return a key's list item. Its command is shown only if the action name does not already spell it."""
+    scope = "" if key.where.value == heading else f"**{key.where.value}:** "
+    name = key.id.partition("(")[0]
+    has_own_command = key.verb and (key.usage or key.verb != name)
+    command = f", `{_format_command(key)}`" if has_own_command else ""
+    return f"- `{key.key_text}`: {scope}{key.help} (`{name}`{command})"
+
+
+def _format_command(key: Key) -> str:
+    return f":{key.verb} {key.usage}".strip()
 
 
 FAULTS_INTRODUCTION = """# Faults
@@ -51,9 +117,10 @@ chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to 
 chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD leader, as if it hung
 ```
 
-`--watch` prints the timeline, and then the client impact (`impact` in JSON). On a cluster with TiDB, it first measures
-a baseline for 10 to 20s, and after the revert waits up to 20s for clients to recover. With a
-[login](sql-outages.md#logins), it lists each app:
+Unless noted, a fault lasts 300s and can target any server. Parameters are listed with their default and range.
+`chaos-console faults` shows which types your platform supports, and `--dry-run` previews one.
+
+`--watch` prints the timeline and the client impact. With a [SQL login](sql-outages.md#logins), it lists each app:
 
 ```text
 impact on orders: stalled 19s
@@ -61,13 +128,9 @@ impact on catalog: stalled 10s
 impact on billing: unaffected
 ```
 
-Without a login, it warns that TiDB's totals can hide a stalled app. Requests that hang on a paused TiDB server are not
-counted; use `app test` for those. It waits for no other baselines, so it can miss the cause of a gray failure. To see
-that, open the dashboard first.
-
-Unless noted, a fault lasts 300s and can target any server. `chaos-console faults` shows which types are available on
-your platform. The preview (`--dry-run`) uses Docker stats to estimate whether a parameter value will have an effect,
-and suggests a better one if not.
+With TiDB, it first measures a baseline for 10 to 20s, and afterward waits up to 20s for clients to recover. It does not
+count requests that hang on a paused TiDB server; use `app test` for those. It can also miss the cause of a gray
+failure, which needs the longer baselines of an open dashboard.
 """
 FAULTS_REQUIREMENTS = """## Engine and kernel requirements
 
@@ -108,14 +171,21 @@ def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
     targets = " or ".join(spec.target_words).replace("store or pd or other server", "any server")
-    own_target = "" if targets == "any server" or "Target:" in spec.help else f" Target: {targets}."
-    own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g}s."
-    yield f"{spec.help} Symptoms: {spec.signature}.{own_target}{own_duration}".strip()
+    effect = spec.help
+    if own_target := re.search(r" Target: (.*?)\.(?= |$)", effect):
+        effect = effect.replace(own_target[0], "")
+        targets = re.sub(r"[\w:]+~[\w:]+", r"`\g<0>`", own_target[1])  # Markdown strikes out text between tildes.
+    yield effect
     yield ""
+    yield f"- **Symptoms:** {spec.signature}"
+    if targets != "any server":
+        yield f"- **Target:** {targets}"
+    if spec.default_duration_s != 300:
+        yield f"- **Duration:** {spec.default_duration_s:g}s"
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
         yield f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}"
-    yield from [""] * bool(spec.params)
+    yield ""
 
 
 INJECTION_STATES = f"""
