@@ -2,6 +2,14 @@
 
 It hosts a `RevertLoop`. It survives the terminal closing, the end of a CI job and SIGKILL, needs only the database and
 the platform, and exits when nothing is unfinished. On SIGTERM, it reverts every fault first.
+
+An injection waits for a running watchdog that holds its lease, before its duration starts and again after it is
+journaled. An idle watchdog releases the lease first, and then rereads the journal before it exits. One of them
+therefore always sees the other.
+
+A lost watchdog is replaced in three ways. A shell waits beside it, and becomes a new watchdog 1s after it is killed.
+While a fault is active, every console checks the lease every 3s. Every command also checks the journal, and starts one
+for each lab that needs it.
 """
 
 import asyncio

@@ -1,4 +1,17 @@
-"""Decides whether the fault behind another user's marker has ended. Expiry is no evidence, because timers can fail."""
+"""Decides whether the fault behind another user's marker has ended. Expiry is no evidence, because timers can fail.
+
+A marker always counts until `starts_by`, because its fault may be about to start. Until it is answered, it counts until
+it is deleted or its container is removed, which does not end a fault stored in PD. An answered marker is ignored when:
+
+- A killed, stopped or paused target is running, or a container has its original limits.
+- A restart expired over `SELF_END_S` ago, and its target is running.
+
+From `SELF_END_S` after expiry, an injection or the kill switch checks an answered fault for leftovers, such as tagged
+rules, helpers or a temporary PD setting. It deletes the marker if there are none, and otherwise lists it as overdue.
+
+Consoles up to 0.11.0 never set `is_answered`. A marker from 0.10.0 also has no `starts_by`, so it counts for its first
+`MAX_PENDING_CALL_S`. It has no parameters, so its fault is never hidden, and counts as severe if its type can be.
+"""
 
 import asyncio
 from collections.abc import Sequence

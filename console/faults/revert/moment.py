@@ -1,4 +1,9 @@
-"""The current host and time, and what they mean for an injection that another boot or host has journaled."""
+"""The current host and time, and what they mean for an injection that another boot or host has journaled.
+
+Hosts can share a data directory, as with a home on NFS. Each injection and lease names its host, by host name and
+machine ID, and each host runs its own watchdog. Another host's PIDs and boot clock cannot be read, so its leases and
+faults are timed by the wall clock.
+"""
 
 import time
 

@@ -1,4 +1,8 @@
-"""Keeps the markers of this data directory's faults up to date, because other users count them until then."""
+"""Keeps the markers of this data directory's faults up to date, because other users count them until then.
+
+A completed revert deletes its marker. If that fails, the loop retries for `MAX_RELEASE_S` while the platform is
+unreachable, or for 120s if only PD is. After that, the owner's next injection or kill switch deletes it.
+"""
 
 import contextlib
 import logging

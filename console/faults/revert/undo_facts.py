@@ -1,4 +1,8 @@
-"""Reads the facts that `choose_undo` needs from the lab. A prompt revert of this host's own fault needs none."""
+"""Reads the facts that `choose_undo` needs from the lab. A prompt revert of this host's own fault needs none.
+
+A repeated or late revert looks for a newer fault in the markers. It counts only answered markers, so it cannot see the
+faults of consoles up to 0.11.0.
+"""
 
 import asyncio
 

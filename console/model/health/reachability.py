@@ -4,6 +4,19 @@ A failed probe counts against a server only while other servers respond. A timeo
 platform, PD's heartbeats or the other PD members. If none of them has one, it must last `MIN_DOWN_SILENCE_S`.
 A firewall can refuse connections too, so PD's later reports also outweigh a refusal. So does working SQL, for the
 status port of a TiDB server.
+
+Together with `component_health.py`, this gives the following results. The first match applies.
+
+- Down, if the platform reports the server as stopped or paused.
+- Unknown, if no server responds.
+- Down, if its container has no network.
+- Responding, if probes time out, but it has just served an API request, scrape or read probe.
+- Unreachable from this host, if PD still gets its heartbeats, or another PD member reports it as healthy.
+- Down, if its port refuses connections, and either PD has no recent report on it, or it used to respond and no platform
+  lists it as running.
+- Down, if its heartbeat is overdue, or the other PD members report it as unhealthy.
+- Down, if PD has no recent report on it, it has stayed silent, and the platform has not lost its host.
+- Otherwise unreachable, until more evidence arrives.
 """
 
 from enum import Enum, auto

@@ -1,4 +1,8 @@
-"""Explains why clients stalled: the cluster's election settings, or connections to an unresponsive TiDB server."""
+"""Explains why clients stalled: the cluster's election settings, or connections to an unresponsive TiDB server.
+
+When an election ends an outage, the text says whether the settings account for it, within the margins in
+`model/servers/election_settings.py`. The settings come from each store's metrics and from PD's configuration.
+"""
 
 from collections.abc import Sequence
 

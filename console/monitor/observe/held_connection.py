@@ -1,4 +1,8 @@
-"""Decides when a probe reuses its connection, and when it needs a new one."""
+"""Decides when a probe reuses its connection, and when it needs a new one.
+
+Only a new connection can tell a closed port from a paused process or a partition, so a probe reconnects after a
+failure, and after `MAX_AGE_S`. Metrics and PD's API use other connections.
+"""
 
 import math
 import time

@@ -8,6 +8,9 @@ Expectations are read from `expected.toml` in the recording's directory, with on
 
 `fault` can be a list of accepted fault types. If it is omitted, any type is accepted. A recording without a table is
 scored against the injections logged in it. Injected faults that are not scored are reported as excluded, with a reason.
+
+The component `cluster` accepts any component. `from` and `until` are seconds on the recording's clock. Incidents that
+match a `may` entry are ignored, and unlisted ones count as false positives.
 """
 
 from collections import Counter

@@ -1,7 +1,8 @@
 """Keeps the writes that cannot wait for a locked database in files, until any process can add them to it.
 
 A revert must not wait for the database, and its record must outlive the process, or a later one would undo the fault
-again. Readers therefore apply the backlog to the rows that they have read.
+again. Readers therefore apply the backlog to the rows that they have read. The watchdog stays until it can write the
+entries to the database, and otherwise the next command does. Injection and `arm` never use the backlog.
 """
 
 import asyncio

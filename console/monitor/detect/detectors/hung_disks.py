@@ -1,4 +1,8 @@
-"""Detects hung disks, where a server responds but completes no writes (docs/facts/tikv.md 3.5)."""
+"""Detects hung disks, where a server responds but completes no writes (docs/facts/tikv.md 3.5).
+
+A store's disk is hung if its Raft log appends and disk probes both stop. TiKV before 8.5.7 has no disk probe, so its
+slow score must double instead, while other stores are writing.
+"""
 
 from console.model.cluster import Cluster
 from console.model.health.cluster_level import has_lost_pd_quorum

@@ -1,4 +1,7 @@
-"""Detects load from unmonitored clients, and stores that serve nearly all traffic."""
+"""Detects load from unmonitored clients, and stores that serve nearly all traffic.
+
+Hot keys are detected from store counters, because PD takes at least 25s to list them.
+"""
 
 import math
 from collections import Counter, defaultdict, deque

@@ -4,7 +4,9 @@ Ports and users cannot distinguish servers on the same host. A cgroup match cove
 after the fault starts. Existing sockets stay in their original cgroup, so those are matched by port.
 
 The faults on a host share those cgroups and the `mangle` table, and the last revert removes them. A host lock keeps
-that cleanup apart from the first step of an injection, which creates an empty table to show that they are in use.
+that cleanup apart from the first step of an injection, which creates an empty table to show that they are in use. A
+revert removes its own rules without the lock. If the lock stays busy, an injection fails, and cleanup is left to the
+next revert.
 """
 
 import ipaddress
