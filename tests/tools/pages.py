@@ -58,50 +58,42 @@ MAIN_ACTIONS = {
     "zoom": "Toggle full screen for a pane",
     "command": "Enter a command, with completion",
 }
-# The scopes under each heading. Those that are missing here go under `OTHER_KEYS_HEADING`.
-SCOPES_BY_HEADING = {
-    Where.DASHBOARD.value: (Where.DASHBOARD, Where.TOPOLOGY, Where.FAULTS, Where.DIAGNOSIS, Where.DISCONNECTED),
-    Where.SCREEN.value: (Where.SCREEN,),
-    Where.APP.value: (Where.APP,),
-    Where.LIST.value: (Where.LIST, Where.PAIR, Where.OVER),
-    Where.DIALOG.value: (Where.DIALOG,),
-    Where.TASKS.value: (Where.TASKS,),
-    Where.TEST.value: (Where.TEST, Where.CHECKLIST, Where.RESULTS),
-    Where.DEMO.value: (Where.DEMO, Where.SUMMARY),
-    Where.REPLAY.value: (Where.REPLAY,),
-    Where.INCIDENTS.value: (Where.INCIDENTS,),
-}
-OTHER_KEYS_HEADING = "Other screens"
+# The scopes whose keys are described in full. The footer of any other scope shows what its keys do.
+DESCRIBED_SCOPES = (Where.DASHBOARD, Where.SCREEN, Where.APP, Where.LIST, Where.DIALOG, Where.DEMO, Where.REPLAY)
+OTHER_KEYS_INTRODUCTION = """## Other screens
+
+Each of these shows its keys in the footer. To remap one, use the name below. Any other `enter` is `choose`.
+"""
 
 
 def build_keys_page() -> str:
-    """Return the keybindings page: the main keys, and then every key and command.
-
-    `console/extras/advisor/key_names.py` parses the list items to tell users what a key does.
-    """
+    """Return the keybindings page: the main keys, the keys of the main screens, and the other action names."""
     rows = []
     for action, text in MAIN_ACTIONS.items():
         key = next(key for key in KEY_TABLE if key.id == action)
         rows.append(f"| `{key.first_key}` | {text} |")
     lines = [KEYS_INTRODUCTION.format(main_keys="\n".join(rows))]
 
-    placed = {where for scopes in SCOPES_BY_HEADING.values() for where in scopes}
-    others = tuple(where for where in Where if where not in placed)
-    for heading, scopes in {**SCOPES_BY_HEADING, OTHER_KEYS_HEADING: others}.items():
-        keys = [key for where in scopes for key in list_keys(where) if key.keys]
-        lines += [f"## {heading}", "", *(_format_key(key, heading) for key in keys), ""]
+    for where in DESCRIBED_SCOPES:
+        items = [f"- `{key.key_text}`: {key.help} ({_format_names(key)})" for key in list_keys(where) if key.keys]
+        lines += [f"## {where.value}", "", *items, ""]
+
+    lines.append(OTHER_KEYS_INTRODUCTION)
+    for where in Where:
+        keys = [key for key in list_keys(where) if key.id != "choose" or key.verb]
+        if keys and where not in DESCRIBED_SCOPES:
+            names = ", ".join(f"`{key.first_key}` ({_format_names(key)})" for key in keys)
+            lines.append(f"- {where.value}: {names}")
 
     commands = [f"- `{_format_command(key)}`: {key.help}" for key in KEY_TABLE if key.verb and not key.keys]
-    return "\n".join([*lines, "## Commands without a key", "", *commands, ""])
+    return "\n".join([*lines, "", "## Commands without a key", "", *commands, ""])
 
 
-def _format_key(key: Key, heading: str) -> str:
-    """Return a key's list item. Its command is shown only if the action name does not already spell it."""
-    scope = "" if key.where.value == heading else f"**{key.where.value}:** "
+def _format_names(key: Key) -> str:
+    """Return a key's action name, and its command if the name does not already spell it."""
     name = key.id.partition("(")[0]
     has_own_command = key.verb and (key.usage or key.verb != name)
-    command = f", `{_format_command(key)}`" if has_own_command else ""
-    return f"- `{key.key_text}`: {scope}{key.help} (`{name}`{command})"
+    return f"`{name}`, `{_format_command(key)}`" if has_own_command else f"`{name}`"
 
 
 def _format_command(key: Key) -> str:
@@ -118,7 +110,8 @@ chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD
 ```
 
 Unless noted, a fault lasts 300s and can target any server. Parameters are listed with their default and range.
-`chaos-console faults` shows which types your platform supports, and `--dry-run` previews one.
+`chaos-console faults` shows which types your platform supports. The preview, or `--dry-run`, lists a fault's symptoms
+and its expected client impact.
 
 `--watch` prints the timeline and the client impact. With a [SQL login](sql-outages.md#logins), it lists each app:
 
@@ -177,15 +170,16 @@ def _format_fault(spec: Fault) -> Iterator[str]:
         targets = re.sub(r"[\w:]+~[\w:]+", r"`\g<0>`", own_target[1])  # Markdown strikes out text between tildes.
     yield effect
     yield ""
-    yield f"- **Symptoms:** {spec.signature}"
+    items = []
     if targets != "any server":
-        yield f"- **Target:** {targets}"
+        items.append(f"- **Target:** {targets}")
     if spec.default_duration_s != 300:
-        yield f"- **Duration:** {spec.default_duration_s:g}s"
+        items.append(f"- **Duration:** {spec.default_duration_s:g}s")
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
-        yield f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}"
-    yield ""
+        items.append(f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}")
+    if items:
+        yield from (*items, "")
 
 
 INJECTION_STATES = f"""
@@ -240,23 +234,23 @@ def build_reverts_page() -> str:
 
 DRIVERS_INTRODUCTION = f"""
 These {READ_TIMEOUT_S}s timeouts end a hang, but outlast a store failover. Raise them if a query takes longer.
-URL parameters go after `?`, or after `&` if the URL already has some. If the URL is in your app's command, the test
-prints the right separator, and a rerun command with the new URL. Each row is
-[tested](../findings.md#sql-connection-pools) with an [example](../examples/README.md#sql-banks).
+Each fix is [tested](../findings.md#sql-connection-pools) with an [example](../examples/README.md#sql-banks).
 
-| Driver | Timeouts | Where | Migrations |
-| --- | --- | --- | --- |"""
+For these drivers, append the parameters to the URL or DSN of the pool that serves requests, after `?` or `&`. Run
+migrations with the original URL.
+
+| Driver | Parameters |
+| --- | --- |"""
 
 
 def build_applications_page() -> str:
     """Return the applications page with the current driver fixes. Code follows the table, which cannot indent it."""
     rows, snippets = [], []
     for driver, fix in DRIVER_FIXES.items():
-        text = f"`{fix.timeouts}`"
         if "\n" in fix.timeouts:
-            text = "see below"
-            snippets += ["", f"{driver}:", "", "```text", fix.timeouts, "```"]
-        rows.append(f"| {driver} | {text} | {fix.where} | {fix.migrations} |")
+            snippets += ["", f"For {driver}, {fix.where}.", fix.migrations, "", "```text", fix.timeouts, "```"]
+        else:
+            rows.append(f"| {driver} | `{fix.timeouts}` |")
     sections = {"Driver timeouts": [DRIVERS_INTRODUCTION, *rows, *snippets]}
     return _replace_sections("reference/applications.md", sections)
 

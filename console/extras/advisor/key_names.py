@@ -1,8 +1,8 @@
-"""Finds the keys that a question mentions, and looks them up in the manual's key reference."""
+"""Finds the keys that a question mentions, and looks them up in the key table."""
 
 import re
 
-from .manual_pages import read_whole_sections
+lazy from console.ui.keys import KEY_TABLE, Key
 
 KEYS_PAGE = "docs/reference/keybindings.md"
 _SPELLED_KEYS = {"escape": "esc", "return": "enter", "spacebar": "space", "control+r": "ctrl+r", "strg+r": "ctrl+r"}
@@ -19,9 +19,6 @@ _KEY_PATTERNS = tuple(
         # a long key name on its own, such as "ctrl+r"
         rf"(?:^|\s)`?({_LONG_KEY})`?(?=[\s?.,!]|$)",
     )
-)
-_KEY_ENTRY = re.compile(
-    r"^- `(?P<keys>[^`]+)`: (?P<help>.*) \(`(?P<action>[^`]+)`(?:, (?P<command>`.+`))?\)$", re.MULTILINE
 )
 
 
@@ -42,26 +39,21 @@ def _normalize_key(name: str) -> str:
 
 def describe_key(name: str) -> list[str]:
     """Describe a key, with one line for each context in which it is bound."""
-    return [_format_key(place, entry) for place, entry in _find_key_entries(name)]
+    return [_format_key(key) for key in _find_keys(name)]
 
 
 def find_actions(name: str) -> set[str]:
     """Return the IDs of the actions that a key is bound to."""
-    return {entry["action"] for _, entry in _find_key_entries(name)}
+    return {key.id for key in _find_keys(name)}
 
 
-def _find_key_entries(name: str) -> list[tuple[str, re.Match[str]]]:
-    """Return a key's entries in the key reference, each with its section heading."""
-    entries = []
-    for heading, text in read_whole_sections(KEYS_PAGE).items():
-        for entry in _KEY_ENTRY.finditer(text):
-            keys = entry["keys"]  # one key, which may be `/`, or several separated by slashes
-            if name == keys or name in keys.split("/"):
-                entries.append((heading, entry))
-    return entries
+def _find_keys(name: str) -> list[Key]:
+    # The text is one key, which may be `/`, or several separated by slashes.
+    return [key for key in KEY_TABLE if key.keys and name in (key.key_text, *key.key_text.split("/"))]
 
 
-def _format_key(place: str, entry: re.Match[str]) -> str:
-    """Format a key reference entry, such as "`esc` (Every screen): back"."""
-    command = f"; as a command: {entry['command']}" if entry["command"] else ""
-    return f"`{entry['keys']}` ({place}): {entry['help']}{command}"
+def _format_key(key: Key) -> str:
+    """Format a key, such as "`esc` (Secondary screens): back to the previous screen"."""
+    command = f":{key.verb} {key.usage}".strip()
+    suffix = f"; as a command: `{command}`" if key.verb else ""
+    return f"`{key.key_text}` ({key.where.value}): {key.help}{suffix}"
