@@ -26,6 +26,8 @@ second, measured in sessions, and counts as extra once latency triples, overall 
     is_endpoint_failing     Two timeouts in a row, or three failures in six probes.
 
 Failures need 0.5 per second, in three scrapes. A slowdown must hold for 4.5s, unless statements have stalled.
+
+TiDB times a store request when it ends, so a long scan first counts as TiDB's own time.
 """
 
 from collections.abc import Sequence
