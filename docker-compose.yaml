@@ -73,7 +73,7 @@ x-tikv: &tikv
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
-  # An official release uses about 1.9 GB when idle: docs/reference/docker.md#memory.
+  # An official release uses about 1.9 GB when idle: docs/reference/platforms.md#memory.
   mem_limit: "${TIKV_MEMORY:-4g}"
   cpus: "${TIKV_CPUS:-1.5}"  # set to 0 without a CPU cgroup controller (common with rootless Docker)
   # Enough for max-open-files above. Set NOFILE=1000000 if the Docker engine allows it.

@@ -7,4 +7,4 @@ import sys
 if os.geteuid() == 0 and os.stat(__file__).st_uid != 0:
     sys.dont_write_bytecode = True
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"

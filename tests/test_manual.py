@@ -35,8 +35,9 @@ def list_commands(page: Path) -> Iterator[list[str]]:
 
 
 def test_index_links_to_every_page() -> None:
-    linked = {(DOCS_FOLDER / path).resolve() for path, _ in LINK.findall((DOCS_FOLDER / "index.md").read_text())}
-    assert set(DOCS_FOLDER.rglob("*.md")) - linked == {DOCS_FOLDER / "index.md"}
+    indexes = DOCS_FOLDER.rglob("index.md")  # one for users, and one for developers
+    linked = {(index.parent / path).resolve() for index in indexes for path, _ in LINK.findall(index.read_text())}
+    assert set(DOCS_FOLDER.rglob("*.md")) - linked <= {DOCS_FOLDER / "index.md"}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)

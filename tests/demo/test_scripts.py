@@ -172,7 +172,7 @@ def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: s
 
 @pytest.mark.thorough
 def test_example_script_in_manual_runs_to_completion(tmp_path: Path) -> None:
-    manual = (Path(__file__).parents[2] / "docs/reference/demos-and-drills.md").read_text(encoding="utf-8")
+    manual = (Path(__file__).parents[2] / "docs/game-day.md").read_text(encoding="utf-8")
     path = tmp_path / "mine.toml"
     path.write_text(manual.partition("```toml\n")[2].partition("```")[0], encoding="utf-8")
 

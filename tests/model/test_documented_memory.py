@@ -7,7 +7,7 @@ from console.model.labs.lab_sizing import estimate_lab_memory
 from console.model.scratch import DEFAULT_STORES
 
 REPORTED_SHARE = 7.65 / 8
-PAGE = Path(__file__).parents[2] / "docs/reference/docker.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/platforms.md"
 
 
 def test_documented_memory_suffices() -> None:

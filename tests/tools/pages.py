@@ -110,8 +110,7 @@ chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD
 ```
 
 Unless noted, a fault lasts 300s and can target any server. Parameters are listed with their default and range.
-`chaos-console faults` shows which types your platform supports. The preview, or `--dry-run`, lists a fault's symptoms
-and its expected client impact.
+`chaos-console faults` shows which types your platform supports. `--dry-run` previews a fault and its client impact.
 
 `--watch` prints the timeline and the client impact. With a [SQL login](sql-outages.md#logins), it lists each app:
 
@@ -170,16 +169,15 @@ def _format_fault(spec: Fault) -> Iterator[str]:
         targets = re.sub(r"[\w:]+~[\w:]+", r"`\g<0>`", own_target[1])  # Markdown strikes out text between tildes.
     yield effect
     yield ""
-    items = []
+    yield f"- **Symptoms:** {spec.signature}"
     if targets != "any server":
-        items.append(f"- **Target:** {targets}")
+        yield f"- **Target:** {targets}"
     if spec.default_duration_s != 300:
-        items.append(f"- **Duration:** {spec.default_duration_s:g}s")
+        yield f"- **Duration:** {spec.default_duration_s:g}s"
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
-        items.append(f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}")
-    if items:
-        yield from (*items, "")
+        yield f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}"
+    yield ""
 
 
 INJECTION_STATES = f"""

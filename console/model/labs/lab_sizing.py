@@ -1,7 +1,7 @@
 """Memory sizing and default settings for lab servers.
 
 An official TiKV release decompresses its debug sections at startup and keeps them resident, so an idle store uses about
-1.9 GB (docs/reference/docker.md). The defaults leave room for that, and adapt to the settings that the user chose.
+1.9 GB (docs/reference/platforms.md). The defaults leave room for that, and adapt to the user's settings.
 """
 
 from collections.abc import Mapping

@@ -21,7 +21,7 @@ MEMORY_VARIABLE = "TIKV_MEMORY"
 TIDB_MEMORY_VARIABLE = "TIDB_MEMORY"
 MIN_STORE_BYTES = 256 << 20
 MAX_STORE_BYTES = 1 << 40
-MEMORY_REMEDY = "give Docker more memory, or use a stripped TiKV image (docs/reference/docker.md#memory)"
+MEMORY_REMEDY = "give Docker more memory, or use a stripped TiKV image (docs/reference/platforms.md#memory)"
 _LIMIT_VARIABLES = {Role.STORE: MEMORY_VARIABLE, Role.TIDB: TIDB_MEMORY_VARIABLE}
 _OFFICIAL_IMAGE = re.compile(r"(?:^|/)pingcap/tikv(?:[:@]|$)")
 

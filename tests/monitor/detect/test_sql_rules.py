@@ -1,4 +1,4 @@
-"""Test each row of "What opens an incident" just below and just above its thresholds."""
+"""Test each rule of `sql_rules.py` just below and just above its thresholds."""
 
 from collections import Counter
 from unittest.mock import Mock

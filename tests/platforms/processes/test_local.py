@@ -150,7 +150,7 @@ async def test_faults_that_would_end_playground_are_refused(servers: MockServers
 @pytest.mark.thorough
 def test_documented_quick_start_is_repeatable(servers: MockServers) -> None:
     """Run the documented commands: allow faults, kill tikv1, check the status and revert."""
-    page = (Path(__file__).parents[3] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
+    page = (Path(__file__).parents[3] / "docs/connect.md").read_text().partition("## TiUP playground or")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
     allow_args, kill_args, status_args, revert_args = (args[1:] for args in lines if args[0] == "chaos-console")
 

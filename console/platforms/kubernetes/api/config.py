@@ -1,7 +1,7 @@
 """Loads the API server, user and namespace from the kubeconfig, following kubectl's lookup and merge rules.
 
 The available client libraries ignore `as` and are many times slower at listing pods, so none is used.
-docs/reference/kubernetes.md lists the limitations.
+docs/reference/platforms.md lists the limitations.
 """
 
 import os
