@@ -11,11 +11,12 @@ it cannot tell `k` from `K`. To match exactly, the index and the query both cont
 by `_encode_exact_name`.
 """
 
+import posixpath
 import re
 import sqlite3
 import threading
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from functools import cache
 from itertools import pairwise
@@ -35,11 +36,13 @@ MANUAL_WORDS_FILE = Path(__file__).with_name("manual_words.toml")
 MANUAL_NEEDS_FILE = Path(__file__).with_name("manual_needs.toml")
 MAX_SECTIONS = 3
 MAX_WORDS = 40  # maximum question words to search for
-CONTENTS_PAGE = "docs/index.md"
+CONTENTS_PAGES = ("docs/index.md", "docs/internals/index.md")
+DEVELOPER_DIRECTORIES = ("docs/internals/", "docs/facts/")
 FAULTS_PAGE = "docs/reference/faults.md"
 GLOSSARY_PAGE = "docs/reference/glossary.md"
-# Score multipliers for the page groups in the table of contents. The default is 1.
-GROUP_WEIGHTS = {"Tasks": 1.25, "Extras": 0.8, "Evidence": 0.75, "Develop": 0.75}
+# Score multipliers for the page groups in the tables of contents. The default is 1.
+GROUP_WEIGHTS = {"Tasks": 1.25, "Extras": 0.8, "Evidence": 0.75}
+DEVELOPER_WEIGHT = 0.75  # for every page in a developer directory, wherever it is listed
 # `term` is what a list item or row defines. Only whole sections have `needs`.
 COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0, "needs": 4.0}
 EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # excerpts are ranked by their own text only
@@ -61,8 +64,8 @@ _WORD_PATTERN = re.compile(r"[^\W_]+")
 _WORD_ENDINGS = ("s", "d", "ed", "led", "ing", "ly")
 # The term at the start of a line, in bold, as code or plain, followed by a colon.
 _TERM_PATTERN = re.compile(r"(?:\*\*(.+?)\*\*|`([^`]+)`|(\w[\w -]{0,30})):")
-# An entry in the table of contents: `[name](path.md)` and its description.
-_PAGE_LINK = re.compile(r"\[([^\]]+)\]\(([\w/-]+\.md)\)([^\[\n]*)")
+_LISTED_KEY = re.compile(r"`([^`]+)` \(`")  # one of several keys on a line, each followed by its action name
+_PAGE_LINK = re.compile(r"\[([^\]]+)\]\(([\w./-]+\.md)\)")
 _COMPONENT_PATTERN = re.compile(r"\b(tikv|pd)-?\d+\b")
 _FILLER_WORDS = STOP_WORDS | {"between", "difference", "meaning", "define", "let", "tool", "exactly", "actually"}
 PLAIN_WORDS = frozenset((
@@ -119,7 +122,7 @@ class ManualIndex:
     """
 
     def __init__(self, pages: Mapping[str, str], needs: Mapping[str, Mapping[str, str]]) -> None:
-        self._page_weights, descriptions = _read_contents(pages.get(CONTENTS_PAGE, ""))
+        self._page_weights, descriptions = _read_contents(pages)
         self._sections = _list_indexed_sections(pages)
         self._needs = [needs.get(section.page, {}).get(section.heading, "") for section, _ in self._sections]
         self._section_of_line: list[int] = []  # the section index for each row of the `lines` table
@@ -335,10 +338,10 @@ def _load_manual_words() -> dict[str, list[str]]:
 
 
 def _list_indexed_sections(pages: Mapping[str, str]) -> list[_IndexedSection]:
-    """Return the non-empty sections of all pages except the table of contents."""
+    """Return the non-empty sections of all pages except the tables of contents."""
     sections = []
     for page, text in pages.items():
-        if page == CONTENTS_PAGE:
+        if page in CONTENTS_PAGES:
             continue
         for section in split_sections(page, text):
             if lines := tuple(split_lines(section.text)):
@@ -361,15 +364,25 @@ def _list_exact_names(question: Question, keywords: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
-    """Return each page's weight and description from the table of contents."""
+def _read_contents(pages: Mapping[str, str]) -> tuple[dict[str, float], dict[str, str]]:
+    """Return each page's weight, and its description from the tables of contents."""
     weights = {}
     descriptions = {}
-    for group in split_sections(CONTENTS_PAGE, text):
-        for name, path, rest in _PAGE_LINK.findall(group.text):
-            weights[f"docs/{path}"] = GROUP_WEIGHTS.get(group.heading, 1.0)
-            descriptions[f"docs/{path}"] = name + rest
+    for contents_page in CONTENTS_PAGES:
+        for group in split_sections(contents_page, pages.get(contents_page, "")):
+            for page, description in _list_entries(group):
+                weights[page] = GROUP_WEIGHTS.get(group.heading, 1.0)
+                descriptions[page] = description
+    weights |= {page: DEVELOPER_WEIGHT for page in pages if page.startswith(DEVELOPER_DIRECTORIES)}
     return weights, descriptions
+
+
+def _list_entries(group: ManualSection) -> Iterator[tuple[str, str]]:
+    """Yield each linked page with its description: the link text, and the unlinked text of its list item or row."""
+    directory = posixpath.dirname(group.page)
+    for line in group.text.splitlines():
+        for name, path in _PAGE_LINK.findall(line):
+            yield posixpath.normpath(f"{directory}/{path}"), f"{name} {_PAGE_LINK.sub('', line)}"
 
 
 def _build_term_column(section: ManualSection, line: str) -> str:
@@ -384,7 +397,8 @@ def _build_term_column(section: ManualSection, line: str) -> str:
         term = bold or code or plain
 
     if section.page == KEYS_PAGE:
-        return " ".join(_encode_exact_name(key) for key in {term, *term.split("/")} if key)
+        keys = {term, *term.split("/"), *_LISTED_KEY.findall(line)}
+        return " ".join(_encode_exact_name(key) for key in keys if key)
     if section.page == GLOSSARY_PAGE:
         return " ".join([term, *(_encode_exact_name(_normalize_phrase(name)) for name in term.split(", "))])
     if section.page == FAULTS_PAGE and not term:

@@ -15,14 +15,24 @@ from .grounds import ask_advisor
 FOLDER = "docs"  # a constant, so that the fake page paths are not checked as citations
 ROWS = "\n".join(f"| `valve{n}` | opens pipe {n} |" for n in range(60))
 PAGES = {
-    "docs/index.md": "# Manual\n## Use\n- [Garden](garden.md): horticulture.\n## Develop\n- [Design](design.md)",
-    f"{FOLDER}/design.md": "# Design\n## Compost\nTurn the heap weekly.",
+    "docs/index.md": "# Manual\n## Use\n- [Garden](garden.md): horticulture.\n## Develop\n- [More](internals/index.md)",
+    "docs/internals/index.md": (
+        "# Developer guide\n| To | Read |\n| --- | --- |\n| Study landscaping | [Design](design.md) |\n"
+        "| Study geology | [Loam](../facts/soil.md), [granite](../facts/rock.md) |"
+    ),
+    f"{FOLDER}/internals/design.md": "# Design\n## Compost\nTurn the heap weekly.",
+    f"{FOLDER}/internals/unlisted.md": "# Unlisted\n## Compost\nTurn the heap weekly.",
+    f"{FOLDER}/facts/soil.md": "# Soil\n## Compost\nTurn the heap weekly.",
+    f"{FOLDER}/facts/rock.md": "# Rock\nIt is heavy.",
     f"{FOLDER}/garden.md": (
         "# Garden\n## Compost\nTurn the heap weekly.\n## Pruning\nCut in March.\n\nBurn the twigs.\n"
         "## Tools\nA saw helps with pruning.\n## Pond\nThe pump has a config.\n"
         f"## Valves\n| name | effect |\n| --- | --- |\n{ROWS}\n| `drain` | empties the barrel |"
     ),
-    "docs/reference/keybindings.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
+    "docs/reference/keybindings.md": (
+        "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter\n"
+        "## Others\n- Shed: `s` (`sweep`), `]` (`widen`)"
+    ),
 }
 # Extra phrases that lead to a section but are never shown. The real ones are in MANUAL_NEEDS_FILE.
 SEARCH_PHRASES = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
@@ -43,6 +53,7 @@ def find_sources(question: str) -> list[str]:
         ("what does K do?", "docs/reference/keybindings.md: Screens"),
         ("what does k do?", "docs/reference/keybindings.md: Lists"),
         ("what does / do?", "docs/reference/keybindings.md: Screens"),
+        ("what does ] do?", "docs/reference/keybindings.md: Others"),
     ],
     ids=[
         "heading outranks body text",
@@ -52,6 +63,7 @@ def find_sources(question: str) -> list[str]:
         "uppercase key",
         "lowercase key",
         "punctuation key",
+        "one of several keys on a line",
     ],
 )
 def test_the_best_section_comes_first(question: str, source: str) -> None:
@@ -60,6 +72,18 @@ def test_the_best_section_comes_first(question: str, source: str) -> None:
 
 def test_a_page_is_found_by_its_description_with_three_sections_at_most() -> None:
     assert [source.partition(":")[0] for source in find_sources("horticulture")] == [f"{FOLDER}/garden.md"] * 3
+
+
+@pytest.mark.parametrize(
+    ("question", "sources"),
+    [
+        ("landscaping", {f"{FOLDER}/internals/design.md: Compost"}),
+        ("geology", {f"{FOLDER}/facts/soil.md: Compost", f"{FOLDER}/facts/rock.md: Rock"}),
+        ("granite", {f"{FOLDER}/facts/rock.md: Rock"}),
+    ],
+)
+def test_developer_index_describes_pages_but_is_not_a_result(question: str, sources: set[str]) -> None:
+    assert set(find_sources(question)) == sources
 
 
 def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
@@ -154,7 +178,7 @@ def test_only_the_sections_are_wrapped() -> None:
         ("what is a region?", "reference/glossary"),
         ("what happens when I press q?", "reference/keybindings"),
         ("how do I send alerts to PagerDuty?", "reference/alerts"),
-        ("can I use Chaos Mesh", "reference/kubernetes"),
+        ("can I use Chaos Mesh", "connect"),
         ("is there a chaos monkey mode", "experiments"),
         ("can I get JUnit output", "experiments"),
     ],
