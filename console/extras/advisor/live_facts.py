@@ -372,7 +372,7 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
 def describe_injections(request: AdviceRequest) -> list[Fact]:
     """Return the active injections of this console, and how to revert them."""
     if request.sources.has_secret or request.sources.in_drill:
-        return [Fact(t"The injected fault is hidden until it ends. `ctrl+r` reverts everything.", "game")]
+        return [Fact(t"The injected fault is hidden until it ends. `ctrl+r` reverts your faults.", "game")]
     view = request.view
     if not view.active:
         source = format_live_source("injections")
