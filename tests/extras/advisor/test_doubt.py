@@ -69,7 +69,7 @@ async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
 
 
 async def test_model_gets_longer_excerpts_of_same_sections() -> None:
-    request = AdviceRequest(parse_question("how do I write an experiment", None), build_fact_sources(None), None)
+    request = AdviceRequest(parse_question("fields of an experiment file", None), build_fact_sources(None), None)
     ((_, user_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
     ((_, model_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
 
