@@ -10,7 +10,7 @@ from console.faults.revert.next_step import PERIOD_S, SLOW_PERIOD_S, STUCK_PERIO
 from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
 from console.suites.app.drivers import DRIVER_FIXES, READ_TIMEOUT_S
-from console.ui.keys import KEY_TABLE, Key, list_keys
+from console.ui.keys import KEY_TABLE, Key, Where, list_keys
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 DOCS_FOLDER = Path(__file__).resolve().parents[2] / "docs"
@@ -18,28 +18,86 @@ DOCS_FOLDER = Path(__file__).resolve().parents[2] / "docs"
 
 KEYS_INTRODUCTION = """# Keybindings
 
-Press `?` for the current screen's main keys, then `tab` for all of them. Parentheses show the action name and its
-command.
+Press `?` for the current screen's main keys, then `tab` for all of them.
+
+## Main keys
+
+| Key | Action |
+| --- | --- |
+{main_keys}
+
+With a Russian, Ukrainian, Greek, Hebrew, Arabic, Korean or Thai layout, press the key in the US position. If `q` does
+not quit, press `ctrl+q`.
 
 ## Remap a key
 
-Set the action's name to the new key under [`[screen.keys]`](configuration.md). `ctrl+r` is always the kill switch.
+The lists below give each key's action name in parentheses. Assign your keys to it in the
+[config file](configuration.md). `ctrl+r` is always the kill switch.
+
+```toml
+[screen.keys]
+diagnose = "d,f5"
+"pane(1)" = "f2"
+```
+
+Keys that share a name on one screen differ in an argument: the pane number, or the seconds of a `step`, as in
+`step(-10)`. Otherwise, it is `-1` for previous, left, shorter or zoom in, and `1` for the opposite.
+Many names are also commands, such as `:diagnose`.
+"""
+MAIN_ACTIONS = {
+    "help": "Show the keys of this screen",
+    "quit-soft": "Revert your faults and quit",
+    "kill": "Kill switch: revert all your faults and disarm",
+    "down": "Select the next server or row",
+    "choose": "Open its details",
+    "back": "Go back",
+    "inject": "Inject a fault",
+    "undo": "Revert the active fault",
+    "load": "Start or stop the workload",
+    "tasks": "Run a test, a demo or tuning",
+    "zoom": "Toggle full screen for a pane",
+    "command": "Enter a command, with completion",
+}
+# The scopes whose keys are described in full. The footer of any other scope shows what its keys do.
+DESCRIBED_SCOPES = (Where.DASHBOARD, Where.SCREEN, Where.APP, Where.LIST, Where.DIALOG, Where.DEMO, Where.REPLAY)
+OTHER_KEYS_INTRODUCTION = """## Other screens
+
+Each of these shows its keys in the footer. To remap one, use the name below. Any other `enter` is `choose`.
 """
 
 
 def build_keys_page() -> str:
-    """Return the keybindings page, with keys grouped by context."""
-    lines = [KEYS_INTRODUCTION]
-    for where in dict.fromkeys(k.where for k in KEY_TABLE):
-        lines += [f"## {where.value}", "", *(_format_key(k) for k in list_keys(where) if k.keys or k.verb), ""]
-    return "\n".join(lines)
+    """Return the keybindings page: the main keys, the keys of the main screens, and the other action names."""
+    rows = []
+    for action, text in MAIN_ACTIONS.items():
+        key = next(key for key in KEY_TABLE if key.id == action)
+        rows.append(f"| `{key.first_key}` | {text} |")
+    lines = [KEYS_INTRODUCTION.format(main_keys="\n".join(rows))]
+
+    for where in DESCRIBED_SCOPES:
+        items = [f"- `{key.key_text}`: {key.help} ({_format_names(key)})" for key in list_keys(where) if key.keys]
+        lines += [f"## {where.value}", "", *items, ""]
+
+    lines.append(OTHER_KEYS_INTRODUCTION)
+    for where in Where:
+        keys = [key for key in list_keys(where) if key.id != "choose" or key.verb]
+        if keys and where not in DESCRIBED_SCOPES:
+            names = ", ".join(f"`{key.first_key}` ({_format_names(key)})" for key in keys)
+            lines.append(f"- {where.value}: {names}")
+
+    commands = [f"- `{_format_command(key)}`: {key.help}" for key in KEY_TABLE if key.verb and not key.keys]
+    return "\n".join([*lines, "", "## Commands without a key", "", *commands, ""])
 
 
-def _format_key(key: Key) -> str:
-    command = f":{key.verb} {key.usage}".strip()
-    if not key.keys:
-        return f"- `{command}`: {key.help} (`{key.id}`)"
-    return f"- `{key.key_text}`: {key.help} (`{key.id}`{f', `{command}`' if key.verb else ''})"
+def _format_names(key: Key) -> str:
+    """Return a key's action name, and its command if the name does not already spell it."""
+    name = key.id.partition("(")[0]
+    has_own_command = key.verb and (key.usage or key.verb != name)
+    return f"`{name}`, `{_format_command(key)}`" if has_own_command else f"`{name}`"
+
+
+def _format_command(key: Key) -> str:
+    return f":{key.verb} {key.usage}".strip()
 
 
 FAULTS_INTRODUCTION = """# Faults
@@ -51,9 +109,10 @@ chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to 
 chaos-console inject pause pd-leader --for 30s --watch           # freeze the PD leader, as if it hung
 ```
 
-`--watch` prints the timeline, and then the client impact (`impact` in JSON). On a cluster with TiDB, it first measures
-a baseline for 10 to 20s, and after the revert waits up to 20s for clients to recover. With a
-[login](sql-outages.md#logins), it lists each app:
+Unless noted, a fault lasts 300s and can target any server. Parameters are listed with their default and range.
+`chaos-console faults` shows which types your platform supports. `--dry-run` previews a fault and its client impact.
+
+`--watch` prints the timeline and the client impact. With a [SQL login](sql-outages.md#logins), it lists each app:
 
 ```text
 impact on orders: stalled 19s
@@ -61,13 +120,9 @@ impact on catalog: stalled 10s
 impact on billing: unaffected
 ```
 
-Without a login, it warns that TiDB's totals can hide a stalled app. Requests that hang on a paused TiDB server are not
-counted; use `app test` for those. It waits for no other baselines, so it can miss the cause of a gray failure. To see
-that, open the dashboard first.
-
-Unless noted, a fault lasts 300s and can target any server. `chaos-console faults` shows which types are available on
-your platform. The preview (`--dry-run`) uses Docker stats to estimate whether a parameter value will have an effect,
-and suggests a better one if not.
+With TiDB, it first measures a baseline for 10 to 20s, and afterward waits up to 20s for clients to recover. It does not
+count requests that hang on a paused TiDB server; use `app test` for those. It can also miss the cause of a gray
+failure, which needs the longer baselines of an open dashboard.
 """
 FAULTS_REQUIREMENTS = """## Engine and kernel requirements
 
@@ -108,14 +163,21 @@ def _format_fault(spec: Fault) -> Iterator[str]:
     yield f"### `{spec.kind}`"
     yield ""
     targets = " or ".join(spec.target_words).replace("store or pd or other server", "any server")
-    own_target = "" if targets == "any server" or "Target:" in spec.help else f" Target: {targets}."
-    own_duration = "" if spec.default_duration_s == 300 else f" Duration: {spec.default_duration_s:g}s."
-    yield f"{spec.help} Symptoms: {spec.signature}.{own_target}{own_duration}".strip()
+    effect = spec.help
+    if own_target := re.search(r" Target: (.*?)\.(?= |$)", effect):
+        effect = effect.replace(own_target[0], "")
+        targets = re.sub(r"[\w:]+~[\w:]+", r"`\g<0>`", own_target[1])  # Markdown strikes out text between tildes.
+    yield effect
     yield ""
+    yield f"- **Symptoms:** {spec.signature}"
+    if targets != "any server":
+        yield f"- **Target:** {targets}"
+    if spec.default_duration_s != 300:
+        yield f"- **Duration:** {spec.default_duration_s:g}s"
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
         yield f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}"
-    yield from [""] * bool(spec.params)
+    yield ""
 
 
 INJECTION_STATES = f"""
@@ -170,23 +232,23 @@ def build_reverts_page() -> str:
 
 DRIVERS_INTRODUCTION = f"""
 These {READ_TIMEOUT_S}s timeouts end a hang, but outlast a store failover. Raise them if a query takes longer.
-URL parameters go after `?`, or after `&` if the URL already has some. If the URL is in your app's command, the test
-prints the right separator, and a rerun command with the new URL. Each row is
-[tested](../findings.md#sql-connection-pools) with an [example](../examples/README.md#sql-banks).
+Each fix is [tested](../findings.md#sql-connection-pools) with an [example](../examples/README.md#sql-banks).
 
-| Driver | Timeouts | Where | Migrations |
-| --- | --- | --- | --- |"""
+For these drivers, append the parameters to the URL or DSN of the pool that serves requests, after `?` or `&`. Run
+migrations with the original URL.
+
+| Driver | Parameters |
+| --- | --- |"""
 
 
 def build_applications_page() -> str:
     """Return the applications page with the current driver fixes. Code follows the table, which cannot indent it."""
     rows, snippets = [], []
     for driver, fix in DRIVER_FIXES.items():
-        text = f"`{fix.timeouts}`"
         if "\n" in fix.timeouts:
-            text = "see below"
-            snippets += ["", f"{driver}:", "", "```text", fix.timeouts, "```"]
-        rows.append(f"| {driver} | {text} | {fix.where} | {fix.migrations} |")
+            snippets += ["", f"For {driver}, {fix.where}.", fix.migrations, "", "```text", fix.timeouts, "```"]
+        else:
+            rows.append(f"| {driver} | `{fix.timeouts}` |")
     sections = {"Driver timeouts": [DRIVERS_INTRODUCTION, *rows, *snippets]}
     return _replace_sections("reference/applications.md", sections)
 
