@@ -15,6 +15,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from console.cli.options.option_groups import ClusterArgs
+from console.cli.task_launcher import install_launcher
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg
 from console.demo.tape.virtual_session import play_demo
@@ -129,7 +131,7 @@ async def _take_result(name: str, command: str) -> None:
     app, session = await _create_app()
     async with app.run_test(size=WIDE_SIZE) as pilot:
         live = await session()
-        await app.push_screen(ResultsScreen(replace(result, notes=notes)))
+        await app.push_screen(ResultsScreen(replace(result, notes=notes, page="")))
         await _pause(pilot, 1.0)
         _save(name, app.export_screenshot(title="Chaos Console"))
         await live.close("the picture is taken")
@@ -213,6 +215,7 @@ async def _create_app(**options: Any) -> tuple[Any, Callable[[], Any]]:
         wanted = Options(seed=SEED, **(options or {"sim": True}))
         wait_for_session = await open_session(wanted)
         install_experiments(wait_for_session, wanted.home)
+        install_launcher(wait_for_session, wanted.home, ClusterArgs(sim=True))
         await wait_for_session.start()
         opened.set_result(wait_for_session)
         return wait_for_session
