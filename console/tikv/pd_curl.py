@@ -4,7 +4,7 @@ import json
 import shlex
 from collections.abc import Mapping
 from urllib.parse import urlsplit
-lazy from urllib.request import getproxies_environment
+from urllib.request import getproxies_environment
 
 from console.model.servers.pd_endpoint import PdEndpoint
 
