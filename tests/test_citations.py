@@ -124,7 +124,7 @@ def _expand_numbers(rows: str) -> Iterator[int]:
         yield from range(int(m[1]), int(m[2] or m[1]) + 1)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_every_citation_resolves() -> None:
     repository = Repository(ROOT)
     unresolved = [

@@ -27,7 +27,7 @@ def test_borrowed_helper_is_found() -> None:
     assert list_borrowed_names("from .test_guard import build_container, test_quorum") == ["build_container"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_no_module_borrows_from_a_test_module() -> None:
     borrowed = {str(path): list_borrowed_names(path.read_text()) for path in TESTS.rglob("*.py")}
     assert {path: names for path, names in borrowed.items() if names} == {}

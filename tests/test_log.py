@@ -164,6 +164,7 @@ async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None
     assert "in work" in logged  # the frame of `work`
 
 
+@pytest.mark.thorough
 def test_full_log_prints_no_traceback(tmp_path: Path) -> None:
     script = """
 import logging, pathlib, resource, sys

@@ -23,7 +23,7 @@ jobs:
       matrix:
         job: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["cov", "crash", "longest"]'
+          && '["cov", "crash", "simulate", "longest"]'
           || '["quick", "platforms", "thorough-1", "thorough-2"]') }}
     steps:
       - uses: actions/checkout@v6

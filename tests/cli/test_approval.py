@@ -17,6 +17,7 @@ from console.settings import get_config_path
 DATA_EXPERIMENT = "data-missing-label"  # It modifies data, so it needs approval. Its file names an approver.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "line", [f"run {DATA_EXPERIMENT} --approve ann", f"rehearse {DATA_EXPERIMENT}", "campaign run plan.json --yes"]
 )

@@ -80,6 +80,7 @@ def test_simulated_dry_run_prints_preview() -> None:
     assert "expires         automatically after 300s" in result.stdout  # the default duration
 
 
+@pytest.mark.thorough
 def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
     """The working directory may contain an unrelated package named `console`."""
     (tmp_path / "console").mkdir()
@@ -128,7 +129,8 @@ def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
     assert str(path) in result.stderr
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     "arguments",
     [
         ("--version",),
@@ -164,7 +166,7 @@ def test_replay_prints_json() -> None:
     assert answer["score"]["right"] is True  # The diagnosis matches the fault in the recording.
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_broken_pipe_prints_no_error() -> None:
     command = f"{sys.executable} -m console replay {RECORD_PATH} --json | head -1"
     result = subprocess.run(

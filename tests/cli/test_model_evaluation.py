@@ -36,7 +36,7 @@ def build_answer(fault: str, confidence: float = 0.9) -> dict:
     return fill_schema(build_answer_schema(), "") | {"fault": fault, "component": TARGET, "confidence": confidence}
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(("fault", "correct"), [("partition", 1), ("cpu", 0)])
 def test_answers_are_scored(tmp_path: Path, fault: str, correct: int) -> None:
     result, conversations = score(tmp_path, lambda _: build_answer(fault))
@@ -45,7 +45,7 @@ def test_answers_are_scored(tmp_path: Path, fault: str, correct: int) -> None:
     assert not any("inject" in each for each in conversations)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_tools_work_on_a_recording(tmp_path: Path) -> None:
     def answer(request: dict) -> dict:
         if "tools" not in request:

@@ -45,6 +45,7 @@ def inject_into_tikv1(run_command, fault, home="home"):
     assert result.returncode == ExitCode.OK, result.stderr
 
 
+@pytest.mark.longest
 def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
     inject_into_tikv1(run_command, "kill")
     for home, is_injected in (("home", True), ("elsewhere", False)):
@@ -56,6 +57,7 @@ def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
     assert next(row for row in rows if "tikv1" in row).endswith("yes")
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("is_console_open", [False, True])
 @pytest.mark.parametrize("command", ["incidents", "diagnose"])
 async def test_short_command_does_not_record_and_defers_tickets_to_console(
@@ -78,6 +80,7 @@ async def test_short_command_does_not_record_and_defers_tickets_to_console(
     assert bool(tickets) == (not is_console_open)
 
 
+@pytest.mark.longest
 async def test_probe_measures_the_simulated_network(server, run_command):
     inject_into_tikv1(run_command, "latency")
     path_ms = {}
@@ -96,6 +99,7 @@ def find_store_incident(run_command):
     return next(i for i in listed if i["component"] == "tikv1")
 
 
+@pytest.mark.longest
 async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_path):
     inject_into_tikv1(run_command, "pause")
 
@@ -113,6 +117,7 @@ async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_p
     assert "tikv1 has been paused for 3h." in run_command("ask", "what is wrong?").stdout
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("is_console_open", [False, True])
 async def test_existing_incident_gets_start_time_from_open_console_ticket(run_command, tmp_path, is_console_open):
     """The fault is in another journal. Without a console, the ticket may be that of an earlier occurrence."""
@@ -141,6 +146,7 @@ async def test_existing_incident_gets_start_time_from_open_console_ticket(run_co
     assert "As of" not in answer  # That suffix would mark the ticket's stored diagnosis instead of a live one.
 
 
+@pytest.mark.longest
 def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_command, server):
     # The simulator also serves a mock LLM. An autouse fixture makes the config file temporary.
     get_config_path().write_text(f"[diagnose]\nbase_url = '{server.addresses.anthropic}'\n")
@@ -152,6 +158,7 @@ def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_comm
     assert "response_format" in saved["request"]
 
 
+@pytest.mark.longest
 def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     get_config_path().write_text("[diagnose]\nbase_url = 'http://127.0.0.1:1'\n")
     inject_into_tikv1(run_command, "kill")
@@ -165,6 +172,7 @@ def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     assert answer["model_error"] in failed.stderr
 
 
+@pytest.mark.longest
 def test_logs_are_searched_on_request_and_the_output_says_so(run_command, server):
     # "versioninfo" appears only in a server's startup log line.
     searched = run_command("search", "--logs", "--json", "versioninfo")
@@ -201,6 +209,7 @@ def test_a_disarmed_console_refuses_an_experiment_before_its_baseline(run_comman
     assert all("DISARMED" in str(row) for row in rows)
 
 
+@pytest.mark.longest
 def test_regions_are_listed_and_a_dead_store_fails_the_check(run_command):
     healthy = run_command("regions")
     assert healthy.returncode == 0

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from rich.cells import cell_len
 
 from console.cli.main import run
@@ -16,6 +17,7 @@ def test_wide_characters_keep_columns_aligned(capsys) -> None:
     assert {cell_len(row) for row in capsys.readouterr().out.splitlines()} == {9}
 
 
+@pytest.mark.thorough
 def test_audit_log_shows_text_instead_of_escapes(capsys) -> None:
     async def add_note() -> None:
         async with open_database(get_state_dir()) as db:

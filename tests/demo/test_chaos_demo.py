@@ -66,7 +66,7 @@ def test_python_api_honors_the_read_only_setting(monkeypatch):
         assert asyncio.run(list_injections(everything=True)) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert run(["demo", "--auto", "--sim", "--seed", "1", "--target", "random:pd"]) == ExitCode.OK
@@ -76,7 +76,7 @@ def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
     assert "## Gates" not in report  # That section applies only to experiments.
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_the_report_exists_on_the_result_screen_and_is_stored_once(tmp_path):
     async def present() -> tuple[list[str], list[str], Run | None]:
         """Return the stored run IDs on the result screen and after the demo, and the final run."""

@@ -14,7 +14,7 @@ from console.model.fault import Outcome
 from console.storage import Database, runs
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
     finished = await asyncio.to_thread(play_demo, script, seed=2)
@@ -45,7 +45,7 @@ async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     assert run.ended_wall - run.began_wall > 30, "the duration is in simulated time"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_python_api_runs_complete_demo() -> None:
     """The run records the outage and includes advice."""
     lines: list[str] = []

@@ -481,7 +481,7 @@ async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypat
     assert any("`docker start lab-tikv1-1`" in line for line in result.output)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
     async def present() -> None:
         async with open_virtual_session(seed=1) as session:
@@ -506,7 +506,7 @@ def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
     run_in_virtual_time(present())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_verdict_waits_for_a_recovery_whose_wait_was_skipped() -> None:
     async def present() -> None:
         async with open_virtual_session(seed=1) as session:
@@ -527,7 +527,7 @@ def test_verdict_waits_for_a_recovery_whose_wait_was_skipped() -> None:
     run_in_virtual_time(present())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_skipping_every_wait_is_not_a_deviation() -> None:
     async def present() -> GuidedDemo:
         async with open_virtual_session(seed=1) as session:

@@ -36,9 +36,8 @@ EXPECTED_LINES = {
 }
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("name", EXPECTED_LINES)
-@pytest.mark.sampled(every=3)
 def test_script_plays_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     finished = play_demo(load_scripts()[name], seed=2, tidb=2 * load_scripts()[name].needs_tidb)
@@ -54,7 +53,7 @@ def test_script_plays_to_its_end(name: str) -> None:
     assert not finished.frames[-1].active  # A frame is a snapshot of the UI state, and `active` lists its faults.
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_app_chart_omits_the_throughput_from_before_the_app_started() -> None:
     history = play_demo(load_scripts()["app"], seed=2).frames[-1].impact.history
     assert history.source is Source.APPLICATION
@@ -65,7 +64,7 @@ def test_every_script_has_a_test_case() -> None:
     assert EXPECTED_LINES.keys() == load_scripts().keys()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
     frames = [view for view in play_demo(load_scripts()["store-kill"], seed=2).frames if view.chapter]
     captions = {view.chapter.caption for view in frames}
@@ -79,9 +78,8 @@ def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
     assert frames[-1].chapter.caption.endswith("no data lost or corrupted.")
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("seed", [1, 14, 20])
-@pytest.mark.sampled(every=3)
 def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     """Its fault is detected while it is secret, and the report has the times."""
     finished = play_demo(load_scripts()["game-master"], seed=seed)
@@ -95,7 +93,7 @@ def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     assert any(detected_at for _, detected_at in hidden_fault.lanes)  # one lane per detection source
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_self_ending_fault_has_ended_in_every_view() -> None:
     """A rolling restart ends without a revert. UNSEEN would mark a fault that is active but has no symptoms."""
     frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
@@ -170,7 +168,7 @@ def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: s
     assert "\n" not in str(raised.value)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_example_script_in_manual_runs_to_completion(tmp_path: Path) -> None:
     manual = (Path(__file__).parents[2] / "docs/game-day.md").read_text(encoding="utf-8")
     path = tmp_path / "mine.toml"
@@ -204,7 +202,7 @@ def test_recording_a_live_cluster_requires_a_presenter_or_auto(tmp_path: Path) -
         demo.main(["--record", str(tmp_path / "demo.cast"), "--kube", "lab"], standalone_mode=False)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_simulated_sql_demo_serves_the_rate_of_a_real_lab() -> None:
     script = load_scripts()["store-kill"]
     played = play_demo(replace(script, chapter=script.chapter[:2]), 1, tidb=2)

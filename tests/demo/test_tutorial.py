@@ -63,7 +63,7 @@ async def _finish_lesson() -> list[str]:
         return tutorial.done_titles
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_tutorial_step_completes_on_its_event() -> None:
     assert run_in_virtual_time(_finish_lesson()) == [step.title for step in TUTORIAL_STEPS]
 

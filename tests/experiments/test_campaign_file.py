@@ -223,6 +223,7 @@ def test_fault_parameter_can_be_matrix_axis() -> None:
 # -- order ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.thorough
 @FEWER_EXAMPLES
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from(["", *"abcde"])), max_size=9))
 def test_wider_experiment_runs_after_the_narrower_one(pairs: list[tuple[str, str]]) -> None:

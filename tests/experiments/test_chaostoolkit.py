@@ -58,7 +58,7 @@ async def run_chaos(*args: str, cwd: Path) -> tuple[int, str]:
     return process.returncode or 0, out.decode()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: Path) -> None:
     """`chaos run` checks the steady state before and after, and its fault is in the console's journal, reverted."""
     path = library.find_experiment("tier-control-plane")  # one action, which stops a PD follower, and one rollback
@@ -75,7 +75,7 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
         assert db.execute("SELECT kind, state FROM injections").fetchall() == [("stop", "reverted")]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_guard_refusal_fails_the_activity(cluster: SimServer) -> None:
     """Stopping all three PD members exceeds the default limit of one target, so there is nothing to revert."""
     from chaoslib.exceptions import ActivityFailed

@@ -224,7 +224,7 @@ async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     assert fault_lane[violating_lane.index("!")] == "#"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_stale_reads_experiment_is_rejected_on_simulator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     relax_deadlines(monkeypatch.setattr)
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
@@ -284,7 +284,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     return run
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_path: Path) -> None:
     worlds = [CheckedWorld(), CheckedWorld(analysis=VIOLATED)]
     result = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
@@ -305,7 +305,7 @@ def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_
     assert again["rounds"][1]["experiment"] == second
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_shrinking_preserves_original_failure(explore: Any) -> None:
     """The original failure needs a merge and a kill. Shrinking must not follow the unrelated violation of a pause."""
 
@@ -326,7 +326,7 @@ def test_shrinking_preserves_original_failure(explore: Any) -> None:
     assert len(result["rounds"][-1]["experiment"]["method"]) > len(saved.method)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_exploration_respects_guard_and_campaign_budget(explore: Any, tmp_path: Path) -> None:
     result = explore([], "--read-only")
     assert result["exit_code"] == ExitCode.REFUSED

@@ -233,6 +233,7 @@ def build_slow_action(word: str) -> dict[str, Any]:
     return {"type": "action", "name": word, "provider": {"type": "process", "path": "sh", "arguments": ["-c", script]}}
 
 
+@pytest.mark.longest
 async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -294,6 +295,7 @@ def replace_value(data: Any, path: tuple[Any, ...], value: Any) -> dict[str, Any
     return changed
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(
     "path",
     [

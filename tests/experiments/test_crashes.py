@@ -161,6 +161,7 @@ def test_a_crash_ends_an_exploration(buggy_cluster: tuple[SimServer, ConsoleRunn
     assert f"crashed: {SNAPSHOT_WORDS}" in output, output
 
 
+@pytest.mark.longest
 def test_a_crash_rejects_a_recorded_history(buggy_cluster: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
     server, runner = buggy_cluster
     recording = runner.start("history", "record", "--raw", "--for", "4s", "--json")

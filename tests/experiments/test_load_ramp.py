@@ -121,6 +121,7 @@ async def test_each_step_offers_percentage_of_measured_peak() -> None:
     assert [mark.what for mark in run.marks].count("reverted") == 4  # between the five loads
 
 
+@pytest.mark.thorough
 async def test_load_steps_are_in_report_and_journal() -> None:
     run = await run_experiment(LoadedWorld(), read_ramp())
     text = build_report(run)
@@ -175,6 +176,7 @@ async def test_unmeasurable_peak_fails_the_run(build_world: Callable[[], LoadedW
     assert not injected or list_actions(world)[-1] == "put back"
 
 
+@pytest.mark.thorough
 async def test_store_restart_does_not_distort_measured_peak() -> None:
     """The counter reset must not produce a negative count, and the gap is excluded."""
     run = await run_experiment(LoadedWorld(restart_at=20), read_ramp())  # during the peak step

@@ -266,9 +266,8 @@ def test_healthy_cluster_trips_no_abort_condition() -> None:
     assert run_in_virtual_time(list_tripped(SCENARIOS["healthy"], *conditions)) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("name", CRITERION_SCENARIOS)
-@pytest.mark.sampled(every=3)
 def test_criterion_verdicts(name: str, tmp_path: Path) -> None:
     cases = [case for case in CRITERION_CASES if name in (case.fails_in, case.passes_in)]
     expected = {case.criterion: name == case.passes_in for case in cases}

@@ -81,6 +81,7 @@ async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
     assert "injected" in svg
 
 
+@pytest.mark.thorough
 async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> None:
     run = await run_experiment(FakeWorld(sick_after=True), build_experiment(success_criteria=["throughput >= 50%"]))
     assert run.status is Status.REJECTED

@@ -31,6 +31,7 @@ WITHOUT_TIDB = [path.stem for path in library.list_files() if not path.stem.star
 EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)
 async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run is confirmed, all mandatory gates pass, and no fault remains active."""

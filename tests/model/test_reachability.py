@@ -32,7 +32,6 @@ from console.sim.evaluate.staged_faults import disconnect_networks, do_nothing, 
 from console.sim.physics.world import World
 from console.ui.last_known import LastKnownState
 from console.util.structs import replace
-from tests.support.marks import parametrize_first_quick
 
 FAULT_AT_S = 12.0
 END_S = 40.0
@@ -135,6 +134,7 @@ def test_heartbeat_of_the_first_listing_does_not_vouch_for_a_store() -> None:
     assert evaluate_reachability(fold_all(observations), "tikv1", probe) is Reachability.UNDECIDED
 
 
+@pytest.mark.thorough
 def test_closed_tunnel_is_not_an_outage() -> None:
     spans = dict.fromkeys((*STORES, *MEMBERS, READER), (12, 26))
     assert_nothing_is_down(replay(cut(drop_platform(simulate()), spans, REFUSAL)))
@@ -160,12 +160,14 @@ def test_quorum_loss_is_named_if_the_hosts_are_silent_too(targets: tuple[str, ..
     assert find_lost_majority(replace(cluster, instances={**cluster.instances, **silent})) is role
 
 
+@pytest.mark.thorough
 def test_total_outage_is_named_if_the_platform_confirms_it() -> None:
     cluster = replace(fold_all(simulate(kill, STORES + MEMBERS)), sources={DOCKER: SourceHealth(DOCKER)})
     assert evaluate_level(cluster, ()) is Level.RED
 
 
-@parametrize_first_quick("names", [STORES[:2], MEMBERS[:2]])
+@pytest.mark.thorough
+@pytest.mark.parametrize("names", [STORES[:2], MEMBERS[:2]])
 def test_servers_that_pd_sees_are_never_down(names: tuple[str, ...]) -> None:
     assert_nothing_is_down(replay(cut_until_end(*names)))
 
@@ -196,6 +198,7 @@ def test_refused_port_is_not_a_dead_store_while_pd_gets_heartbeats(since: float)
     }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("act", "is_counted"), [(do_nothing, True), (disconnect_networks, False)])
 def test_store_that_never_responded_is_a_voter_only_while_pd_hears_from_it(act, is_counted: bool) -> None:
     observations = cut(drop_platform(simulate(act, ("tikv0",))), dict.fromkeys(("tikv0", READER), (0, END_S + 1)))

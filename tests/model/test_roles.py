@@ -19,7 +19,7 @@ def test_role_is_detected_by_name_image_and_binary(role: Role) -> None:
     assert {find_program_role("", (f"/bin/{program}",)) for program in role.traits.programs} == {role}
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_documented_example_role_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
     row = re.search(r"^CACHE = .*$", (ROOT / "docs/internals/extending.md").read_text(encoding="utf-8"), re.MULTILINE)

@@ -97,6 +97,7 @@ def read_report(capsys: pytest.CaptureFixture[str], *options: str) -> str:
     return capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_day_has_each_fault_and_outage_once_and_in_order(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     journal_fault("x1", 100, *REVERTED)
     open_ticket("tikv1", 100, "raise the <pool> size")
@@ -127,6 +128,7 @@ def test_failed_revert_is_a_critical_finding(capsys: pytest.CaptureFixture[str])
     assert (finding["severity"], finding["sources"]) == ("critical", ["x2"])
 
 
+@pytest.mark.thorough
 def test_session_is_selected_by_name_and_a_damaged_one_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     assert run_cli(["report", "--session", "last"]) == ExitCode.USAGE
     first = save_log("a", KILL)
@@ -310,7 +312,7 @@ def test_milder_repeat_fixes_nothing(changes: dict[str, Any]) -> None:
     assert not finding.is_fixed
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_session_logs_its_fault_and_writes_its_page(capsys: pytest.CaptureFixture[str]) -> None:
     async def play() -> tuple[str, float | None]:
         session = await open_session(Options(sim=True, seed=1))

@@ -126,6 +126,7 @@ async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_saved_run_is_compared_without_its_database(tmp_path: Path) -> None:
     db, confirmed, _ = await store_two_runs(tmp_path)
     elsewhere = replace(await run_experiment(FakeWorld(loss=0.9)), id="r7")

@@ -104,6 +104,7 @@ def read_screen(view: View, size: tuple[int, int]) -> tuple[str, str]:
     return asyncio.run(read())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 def test_dashboard_names_the_app_and_its_downtime(outage: Outage, size: tuple[int, int]) -> None:
     screen, timer = read_screen(outage.during, size)
@@ -135,7 +136,7 @@ def test_ticket_alerts_summary_and_model_name_the_app(outage: Outage) -> None:
     assert "billing and shop are unaffected" in outage.bundle
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_blocked_app_is_critical_in_every_view(tmp_path: Path) -> None:
     blocked = run_outage(tmp_path, "mailer", counts=WAITING)
     status = build_cluster_status(blocked.during)
@@ -185,6 +186,7 @@ def observe_status(home: Path, apps: dict[str, AppCounts], problem: str = "") ->
     return run_in_virtual_time(run())
 
 
+@pytest.mark.thorough
 def test_status_waits_for_the_first_count_only(tmp_path: Path) -> None:
     data, seconds = observe_status(tmp_path, {"mailer": SERVED})
     assert (data["level"], data["apps"]["mailer"]["state"]) == ("GREEN", "served")
@@ -198,6 +200,7 @@ def test_status_waits_until_a_failing_app_is_decided(tmp_path: Path) -> None:
     assert data["incidents"][0]["narrative"].startswith("mailer is down")
 
 
+@pytest.mark.thorough
 def test_status_notes_why_apps_are_not_measured(tmp_path: Path) -> None:
     data, seconds = observe_status(tmp_path, {}, "the statement summary is disabled")
     assert data["notes"] == ["apps are not measured: the statement summary is disabled"]
@@ -205,6 +208,7 @@ def test_status_notes_why_apps_are_not_measured(tmp_path: Path) -> None:
     assert seconds < 4
 
 
+@pytest.mark.thorough
 def test_status_does_not_wait_without_a_login(tmp_path: Path) -> None:
     with mock.patch.object(SqlMonitor, "_may_log_in", mock.AsyncMock(return_value=False)):
         data, seconds = observe_status(tmp_path, {})
@@ -212,7 +216,7 @@ def test_status_does_not_wait_without_a_login(tmp_path: Path) -> None:
     assert seconds < 4
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_injected_fault_shows_each_stalled_app(tmp_path: Path) -> None:
     async def run() -> View:
         apps = {"mailer": SERVED, "billing": SERVED}
@@ -233,7 +237,7 @@ def test_injected_fault_shows_each_stalled_app(tmp_path: Path) -> None:
         assert "billing" not in timer
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_second_app_sends_another_alert(tmp_path: Path) -> None:
     async def run() -> list[str]:
         apps = {"mailer": SERVED, "billing": SERVED}
@@ -249,7 +253,7 @@ def test_second_app_sends_another_alert(tmp_path: Path) -> None:
     assert run_in_virtual_time(run()) == ["lab: mailer down", "lab: now billing and mailer down"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     inspection = SqlInspection(
         transactions=(OpenTransaction("7", "alice", 30, "Idle", 1, "payroll.orders"),),
@@ -270,7 +274,7 @@ def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     assert not re.findall("mailer|billing|shop|alice|payro", repr((masked, outage.during, outage.after, outage.bundle)))
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     "name", ["[bold]x[/]", "界" * 64, "a. b", "<b>{0}</b>"], ids=["markup", "wide", "period", "tag"]
 )

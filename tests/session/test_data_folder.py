@@ -114,6 +114,7 @@ def test_cleanup_ignores_a_simulator_that_exits_meanwhile(tmp_path: Path, monkey
     assert not exiting.exists()
 
 
+@pytest.mark.thorough
 def test_doctor_warns_about_directory_writable_by_others(capsys: pytest.CaptureFixture[str]) -> None:
     """Whoever can write the journal decides how a fault is reverted."""
     get_state_dir().mkdir(mode=0o700)

@@ -22,8 +22,8 @@ async def isolate_store_and_kill_pd_leader(delay_s: float) -> View:
         return session.view()
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("delay_s", [1, 5, 30])
-@pytest.mark.sampled(every=3)
 def test_pd_outage_is_not_assigned_to_isolated_store(delay_s: float) -> None:
     view = run_in_virtual_time(isolate_store_and_kill_pd_leader(delay_s))
     # `blocked_s` is how long transactions got no timestamp from PD. Only the PD fault may be blamed for it.

@@ -98,6 +98,7 @@ async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -
     assert list((home / "records").glob("*.jsonl")), "the leak check must have covered a recording"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("args", [["status"], ["status", "--json"], ["incidents"]])
 def test_command_never_prints_the_password(url: str, capfd: pytest.CaptureFixture[str], args: list[str]) -> None:
     run_cli([*args, "--pd", url])

@@ -98,7 +98,7 @@ def test_frozen_proxy_causes_no_queries_and_few_logins(tmp_path: Path, monkeypat
     query.assert_not_called()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_missing_registration_does_not_stop_the_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     async def begin(client) -> None:
         with monkeypatch.context() as patch:
@@ -113,7 +113,7 @@ def test_missing_registration_does_not_stop_the_probes(monkeypatch: pytest.Monke
     assert score_sql_outage("case", seed=1)["diagnosis"].endswith(", endpoint-down on proxy")
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_proxy_that_greets_but_has_no_backend_is_blamed(monkeypatch: pytest.MonkeyPatch) -> None:
     """TiProxy sends its own greeting, looks for a backend for 15s, and then fails with error 1105."""
     open_connection = SqlAccess._open_connection
@@ -140,7 +140,7 @@ def database() -> Iterator[MariaDb]:
         yield server
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_repeated_status_leaves_the_account_usable(database: MariaDb, monkeypatch, capsys) -> None:
     def count_denied() -> int:
         return int(database.run("SHOW GLOBAL STATUS LIKE 'Access_denied_errors'")[0][1])

@@ -22,7 +22,7 @@ def test_kill_is_one_line_followed_by_its_effects() -> None:
     assert max(map(len, reported)) <= 46, "each line must fit beside the faults pane at 120 columns"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_long_injection_is_listed_once_from_its_start() -> None:
     """A crash loop takes several kills to inject. It still gets one line, which states its maximum duration."""
     views = play(4, "crash-loop tikv1", 30)
@@ -31,7 +31,7 @@ def test_long_injection_is_listed_once_from_its_start() -> None:
     assert any("for up to" in event.text for event in views[-1].timeline)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_brief_recovery_does_not_duplicate_stall_event() -> None:
     for view in play(4, "crash-loop tikv1", 45):
         stalls = [each for each in view.impact.periods if each.type == "stalled"]

@@ -171,6 +171,7 @@ def test_command_serves_until_it_is_signalled(signal_number: int) -> None:
                 pipe.close()
 
 
+@pytest.mark.thorough
 def test_wrong_option_is_a_one_line_error(tmp_path: Path) -> None:
     """The exit code is 2, without a traceback."""
     result = subprocess.run(

@@ -22,6 +22,7 @@ def run_test(arguments: list[str], exit_code: int, capsys) -> tuple[str, list[st
     return test_id, shlex.split(replay), [shlex.split(each) for each in tries]
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("fix", [0, 1], ids=["proxy", "timeouts"])
 def test_each_printed_rerun_passes(fix: int, capsys) -> None:
     before, _, reruns = run_test(["app", "test", "--url", "sim:sql-no-timeout", "--only", "tidb-pause"], 1, capsys)
@@ -34,6 +35,7 @@ def test_each_printed_rerun_passes(fix: int, capsys) -> None:
     assert [each["label"] for each in test["changes"]] == [["proxy.health-check"], ["objective", "app.command"]][fix]
 
 
+@pytest.mark.longest
 def test_failed_requests_match_the_probe_log(capsys) -> None:
     run(["app", "test", "--url", "sim:sql-no-timeout", "--only", "store-kill", "--json"])
     (fault,) = json.loads(capsys.readouterr().out)["faults"]
@@ -43,6 +45,7 @@ def test_failed_requests_match_the_probe_log(capsys) -> None:
     assert lines
 
 
+@pytest.mark.longest
 def test_screencast_names_each_scenario_and_ends_on_the_verdict(tmp_path: Path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(tmp_path)
     _, replay, _ = run_test(["cluster", "test", "--sim", "--tidb=2", "--only=store-kill,tidb-pause"], 1, capsys)

@@ -55,7 +55,7 @@ def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
             assert bool(impact["errors"]) == bool(int(row["errors"])), scenario
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("health_check", ["tcp", "http"])
 def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:
@@ -120,7 +120,7 @@ def test_same_seed_gives_the_same_result_in_another_process() -> None:
     assert first == second
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("app", "results", "exit_code"),
     [

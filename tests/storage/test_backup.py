@@ -99,6 +99,7 @@ def test_export_command_writes_a_private_file_once(tmp_path: Path) -> None:
     assert command(["export", "--out", str(export_file)]) == ExitCode.USAGE
 
 
+@pytest.mark.thorough
 def test_export_in_pages_is_one_indented_document(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

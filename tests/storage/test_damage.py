@@ -77,6 +77,7 @@ def normalize_rows(rows: dict[str, list[dict[str, object]]]) -> dict[str, list[s
     return {table: sorted(map(str, rows[table])) for table in rows}
 
 
+@pytest.mark.thorough
 async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None:
     """A healthy file gives the same rows: every table, every type of value, and rows larger than a page."""
     image = await create_journal(tmp_path)
@@ -110,6 +111,7 @@ def test_tables_have_distinct_column_signatures() -> None:
             table_by_signature[signature] = name
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("corrupt", CORRUPTIONS.values(), ids=CORRUPTIONS)
 async def test_readable_rows_survive_the_damage(tmp_path: Path, corrupt: Corruption) -> None:
     image = await create_journal(tmp_path)
@@ -163,6 +165,7 @@ async def test_damage_is_reported_until_acknowledged(tmp_path: Path) -> None:
     await db.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("step", range(3))
 async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int) -> None:
     """A process dies at one of the first three file renames of a rebuild. The next process completes it."""
@@ -194,6 +197,7 @@ async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: py
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_file_is_not_replaced_while_another_console_has_it_open(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,6 +250,7 @@ async def erase_table(folder: Path, table: str) -> None:
     (folder / DATABASE_FILE).write_bytes(image)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("table", ["injections", "injections_by_lab", "labs", "lever", "leases"])
 async def test_open_without_the_full_check_repairs_what_a_revert_reads(tmp_path: Path, table: str) -> None:
     await erase_table(tmp_path, table)
@@ -255,6 +260,7 @@ async def test_open_without_the_full_check_repairs_what_a_revert_reads(tmp_path:
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_damage_that_a_revert_meets_is_repaired_by_the_next_open_and_loses_no_result(tmp_path: Path) -> None:
     await erase_table(tmp_path, "steps")
     db = await Database.open_in(tmp_path, checks_all=False)

@@ -63,6 +63,7 @@ async def wait_for_result(session):
     return session.view().checklist
 
 
+@pytest.mark.longest
 def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     async def script(session):
         await start_test(session, "store-kill")
@@ -80,6 +81,7 @@ def test_result_matches_the_dashboard_and_is_stored(run_in_session):
     run_in_session(script)
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("location", ["zone=a", "zone=b"])
 def test_plan_takes_down_the_requested_location(run_in_session, location):
     async def script(session):
@@ -155,6 +157,7 @@ def test_result_is_saved_if_the_session_closes_as_the_workload_stops(run_in_sess
     assert list_checklist_files(tmp_path)
 
 
+@pytest.mark.longest
 def test_running_workload_is_replaced_during_the_test(run_in_session):
     async def script(session):
         await session.builtin_load.start(LoadRequest(workload="c"))
@@ -183,6 +186,7 @@ def test_fault_since_the_plan_prevents_the_start(run_in_session):
     run_in_session(script)
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("url", "verdict"), [("sim:healthy", "PASS"), ("sim:stuck", "FAIL")])
 def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
     """`sim:stuck` has no PD timeout, so it hangs on the paused member. `sim:healthy` times out and fails over."""
@@ -206,8 +210,8 @@ def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
     run_in_session(script)
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("seed", range(2))
-@pytest.mark.sampled(every=2)
 def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
     rng = random.Random(seed)
     # These include the keys that start a task, fault, workload or check. Repeated keys are drawn more often.
@@ -269,6 +273,7 @@ def wait_for_child(monkeypatch):
     monkeypatch.setattr("console.suites.launcher.WATCHED_S", 0)
 
 
+@pytest.mark.longest
 @pytest.mark.usefixtures("wait_for_child")
 def test_fast_forward_keeps_finished_rows_and_the_fix_passes(run_in_session, tmp_path):
     async def script(session):
@@ -294,6 +299,7 @@ def test_fast_forward_keeps_finished_rows_and_the_fix_passes(run_in_session, tmp
     assert sorted(read_checklist(path).verdict for path in list_checklist_files(tmp_path)) == ["FAIL", "PASS"]
 
 
+@pytest.mark.longest
 async def test_stopped_background_task_reports_what_it_has(tmp_path):
     updates = asyncio.Queue()
     views = []

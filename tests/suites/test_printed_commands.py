@@ -34,11 +34,13 @@ def follow(capsys, monkeypatch):
     return run_command
 
 
+@pytest.mark.longest
 def test_demo_leads_to_the_cluster_test(follow):
     _, commands = follow(find_task("demo") + " --auto")
     assert commands[-1] == find_task("cluster test")
 
 
+@pytest.mark.longest
 def test_fix_of_the_cluster_test_passes(follow):
     """Two scenarios suffice here, because tests/sim/test_tasks.py runs the full plan with and without the fix."""
     command = find_task("cluster test") + " --yes --only tidb-kill,tidb-pause"
@@ -49,6 +51,7 @@ def test_fix_of_the_cluster_test_passes(follow):
     assert "--tiup" in follow(usage)[0]
 
 
+@pytest.mark.longest
 def test_fix_of_the_app_test_passes(follow):
     _, (report, _, *fixes) = follow(find_task("app test"), ExitCode.CHECK_FAILED)
     assert "hung until the revert" in follow(report)[0]

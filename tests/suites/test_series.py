@@ -87,7 +87,7 @@ def interfere_with_second_scenario(monkeypatch: pytest.MonkeyPatch, interfere) -
     monkeypatch.setattr(ScenarioTrial, "prepare", prepare_with_interference)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_crash_between_scenarios_fails_the_test_once(monkeypatch, capsys) -> None:
     interfere_with_second_scenario(monkeypatch, lambda session: crash_server(session, "tikv1"))
 
@@ -98,7 +98,7 @@ def test_crash_between_scenarios_fails_the_test_once(monkeypatch, capsys) -> Non
     assert "SIGSEGV" in second["explanation"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_error_keeps_the_finished_results(monkeypatch, capsys) -> None:
     def run_out_of_descriptors(_session) -> None:
         raise OSError(errno.EMFILE, "Too many open files")

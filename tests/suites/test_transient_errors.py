@@ -80,6 +80,7 @@ async def plan_store_kill(session: Session):
     return await prepare_test(RunHarness(session, Path()), scenarios, shell=ShellOptions())
 
 
+@pytest.mark.longest
 def test_cluster_test_passes_despite_a_timeout_in_each_step(fail) -> None:
     async def scenario(session, lab) -> None:
         lab.forget_answers()

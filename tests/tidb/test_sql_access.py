@@ -178,6 +178,7 @@ async def test_rejection_at_the_servers_is_remembered_and_spares_the_endpoint(
     assert await run_console(tmp_path) == ""
 
 
+@pytest.mark.thorough
 async def test_other_credentials_or_cluster_get_a_login(log_in: AsyncMock, tmp_path: Path, monkeypatch) -> None:
     await run_console(tmp_path)
     await run_console(tmp_path, cluster_id=8)
@@ -208,6 +209,7 @@ async def test_no_login_is_sent_if_its_rejection_cannot_be_recorded(log_in: Asyn
     log_in.assert_not_called()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("was_accepted", "logins"), [(False, 2), (True, 3)])
 async def test_unanswered_logins_count_until_one_is_accepted(log_in, tmp_path: Path, was_accepted, logins) -> None:
     """A slow TiDB can count a wrong password after the console has stopped waiting."""

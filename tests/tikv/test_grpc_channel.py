@@ -12,6 +12,7 @@ from console.tikv.grpc_channel import MAX_CLOSED_STREAMS, Endpoint, open_channel
 from console.tikv.tls import NO_TLS
 
 
+@pytest.mark.thorough
 async def test_long_lived_connection_forgets_old_calls() -> None:
     listener = socket.create_server(("127.0.0.1", 0))
     async with Server([]) as server:

@@ -50,6 +50,7 @@ async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
             assert ui.app.focused.number == int(digit)
 
 
+@pytest.mark.thorough
 async def test_compact_shows_all_five_panes() -> None:
     async with open_app(size=(80, 24), view=fakes.build_detected()) as ui:
         for n in range(1, 6):
@@ -83,6 +84,7 @@ async def test_zoom_shows_pane_full_screen_until_esc(size: tuple[int, int]) -> N
         assert diagnosis.size == before
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", ["enter", "z"])
 async def test_collapsed_panes_open_full_screen(key: str) -> None:
     async with open_app(size=(40, 10), view=fakes.build_detected()) as ui:
@@ -117,6 +119,7 @@ async def test_h_and_l_switch_columns() -> None:
         assert get_opened_pane(ui) == DIAGNOSIS
 
 
+@pytest.mark.thorough
 async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> None:
     async with open_app() as ui:
         pane = ui.app.current.panes[TOPOLOGY]  # type: ignore[attr-defined]
@@ -146,6 +149,7 @@ async def test_default_cursor_moves_to_first_store_when_it_appears() -> None:
         assert pane.cursor == "tikv0"
 
 
+@pytest.mark.thorough
 async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
     full_view = fakes.build_view()
     pd_only = replace(full_view.cluster, stores={}, instances={})
@@ -157,6 +161,7 @@ async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
         assert pane.cursor == "pd1"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "call"),
     [
@@ -220,6 +225,7 @@ async def test_esc_in_the_filter_clears_it() -> None:
         assert "tikv2" in ui.read_text("#topology")
 
 
+@pytest.mark.thorough
 async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None:
     session = FakeSession(fakes.build_diagnosing(), streaming=True)
     async with open_app(session) as ui:
@@ -232,6 +238,7 @@ async def test_esc_cancels_a_streaming_diagnosis_first_and_never_quits() -> None
         assert ui.app.is_running
 
 
+@pytest.mark.thorough
 async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
     async with open_app(view=fakes.build_diagnosing(), size=(60, 17)) as ui:
         pane = ui.app.current.panes[DIAGNOSIS]  # type: ignore[attr-defined]
@@ -257,6 +264,7 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
         assert not pane.follow
 
 
+@pytest.mark.thorough
 async def test_read_only_disables_fault_keys_with_notice() -> None:
     async with open_app(view=fakes.build_read_only()) as ui:
         assert "READ-ONLY" in ui.read_text("Header")
@@ -285,6 +293,7 @@ async def test_read_only_option_is_shown() -> None:
         assert ui.overlay is None
 
 
+@pytest.mark.thorough
 async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -300,6 +309,7 @@ async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
         assert str(file) in ui.notice
 
 
+@pytest.mark.thorough
 async def test_copy_refuses_symlink_and_reports_failure(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").write_text("as it was")
     (tmp_path / "copied.txt").symlink_to(tmp_path / "elsewhere")
@@ -321,6 +331,7 @@ async def test_a_screenshot_is_saved_without_secrets(tmp_path: Path) -> None:
         assert str(picture) in ui.notice
 
 
+@pytest.mark.thorough
 async def test_a_screenshot_that_cannot_be_saved_says_so(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")  # a file in place of the directory
     async with open_app(screenshot_dir=tmp_path / "file") as ui:
@@ -328,6 +339,7 @@ async def test_a_screenshot_that_cannot_be_saved_says_so(tmp_path: Path) -> None
         assert ui.notice.startswith("failed to save screenshot")
 
 
+@pytest.mark.thorough
 async def test_resizing_changes_the_arrangement_and_back() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.pilot.resize_terminal(80, 24)
@@ -408,6 +420,7 @@ async def test_drawing_stops_while_the_screens_close(monkeypatch: pytest.MonkeyP
     assert ticks == []
 
 
+@pytest.mark.thorough
 async def test_unsent_critical_alert_is_shown_under_the_header() -> None:
     async with open_app(
         view=fakes.build_view(unsent_alert="alert not sent for kill of tikv1: oncall: error 404")
@@ -417,6 +430,7 @@ async def test_unsent_critical_alert_is_shown_under_the_header() -> None:
         assert not ui.app.current.query_one("Bars").display
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pane", "12345")
 async def test_x_reverts_the_fault_from_every_pane(pane: str) -> None:
     async with open_app(view=fakes.build_detected()) as ui:
@@ -424,6 +438,7 @@ async def test_x_reverts_the_fault_from_every_pane(pane: str) -> None:
         assert ui.session.list_calls("revert") == [("inj-7",)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_x_asks_for_selection_with_two_active_faults(size) -> None:
     view = fakes.build_detected()

@@ -66,6 +66,7 @@ async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
         assert is_harmless(shown)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80), st.text(max_size=20))
 def test_event_lines_are_sanitized(text: str, source: str) -> None:
     assert is_harmless(get_plain_text(build_event_line(TimelineEvent(t=1.0, source=source, text=text, tone="bad"))))
@@ -121,6 +122,7 @@ async def test_unknown_container_does_not_break_the_screen() -> None:
         assert Where.TOPOLOGY in ui.app.current.list_places(), "the topology keys are still active"
 
 
+@pytest.mark.thorough
 async def test_hostile_details_are_sanitized() -> None:
     class HostileSession(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:

@@ -118,6 +118,7 @@ async def test_first_help_page_fits_80x24_and_points_to_second() -> None:
         assert ui.read_text("#help") == text, "there is nothing to scroll"
 
 
+@pytest.mark.thorough
 async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
     async with open_app(view=fakes.build_replay(), size=(160, 100)) as ui:
         await ui.press("question_mark")
@@ -129,6 +130,7 @@ async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
             assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}  # inject, revert, check, load, kill switch
 
 
+@pytest.mark.thorough
 async def test_help_lists_all_context_keys_and_commands() -> None:
     async with open_app() as ui:
         await ui.press("question_mark", "tab")

@@ -66,6 +66,7 @@ def test_a_demo_chapter_never_shrinks_its_pane(columns: int, screen_rows: int, f
         assert getattr(places, focus).height >= getattr(usual, focus).height
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("size", "min_rows"), [((80, 24), 8), ((120, 36), 13), ((160, 48), 20)])
 async def test_chart_grows_when_its_chapter_begins(size: tuple[int, int], min_rows: int) -> None:
     view = fakes.build_demo()
@@ -106,6 +107,7 @@ async def test_map_chart_and_diagnosis_stay_visible_with_any_focus(size) -> None
             assert "tikv1 was killed" in ui.read_text("#diagnosis")
 
 
+@pytest.mark.thorough
 async def test_enter_expands_collapsed_pane_and_escape_closes_it() -> None:
     async with open_app(size=(80, 24), view=fakes.build_explained()) as ui:
         await ui.press("4", "enter")  # At 80x24, the detection pane is collapsed.

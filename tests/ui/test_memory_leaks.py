@@ -31,6 +31,7 @@ async def test_closed_widgets_are_freed(key: str) -> None:
         assert list(opened) == []
 
 
+@pytest.mark.thorough
 async def test_rendered_lines_of_a_closed_dialog_are_freed() -> None:
     async with open_app() as ui:
         await ui.press("f")

@@ -47,6 +47,7 @@ async def copy_between(ui: Driver, selector: str, first: str, last: str) -> str:
     return ui.app.clipboard
 
 
+@pytest.mark.thorough
 async def test_diagnosis_can_be_copied() -> None:
     async with open_app(view=fakes.build_diagnosed(), size=(160, 48)) as ui:
         copied = await copy_between(ui, "#diagnosis", "tikv1 is down", "revert the fault.")
@@ -54,6 +55,7 @@ async def test_diagnosis_can_be_copied() -> None:
     assert copied.endswith("leaders moved.\nAction    Press x to revert the fault.")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("first", "last", "copied"),
     [("option", "fall 3", f"option httpchk\n{SERVER_LINE}"), ("if ready", "=30)", CODE), ("chaos-", "8080'", COMMAND)],
@@ -74,6 +76,7 @@ class Numbers(Listing):
         return [Row(header), *(Row(line(f"row {n}"), str(n)) for n in range(99))]
 
 
+@pytest.mark.thorough
 async def test_header_stays_visible_and_scrollbar_drags() -> None:
     async with open_app() as ui:
         numbers = Numbers()
@@ -96,6 +99,7 @@ async def test_header_stays_visible_and_scrollbar_drags() -> None:
         assert ("NAME" in rows[1], "row 89" in rows[2]) == (True, True)
 
 
+@pytest.mark.thorough
 async def test_footer_hint_is_a_button() -> None:
     async with open_app() as ui:
         await ui.pilot.click("Footer", offset=find_text(ui, "Footer", "help"))

@@ -172,6 +172,7 @@ async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, ga
         assert ui.overlay is None
 
 
+@pytest.mark.thorough
 async def test_enter_waits_for_the_preview_of_a_check(gate):
     async with open_app() as ui:
         await ui.press("C", "enter")  # Open and confirm the consistency check while the gate delays its preview.
@@ -183,6 +184,7 @@ async def test_enter_waits_for_the_preview_of_a_check(gate):
         assert ui.overlay is None
 
 
+@pytest.mark.thorough
 async def test_escape_cancels_a_check_that_waits_for_its_preview(gate):
     async with open_app() as ui:
         await ui.press("C", "enter", "escape")
@@ -208,6 +210,7 @@ async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
         assert ui.session.list_calls("revert_all")
 
 
+@pytest.mark.thorough
 async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
     async with open_failing_app() as ui:
         monkeypatch.setattr(Faults, "rebuild", fail)
@@ -220,6 +223,7 @@ async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
         assert "kill" in ui.read_text(Faults)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("key", "owner", "method"),
     [("L", AuditScreen, "compose_body"), ("C", CheckDialog, "set_up")],
@@ -234,6 +238,7 @@ async def test_screen_that_cannot_be_built_is_closed(key, owner, method, monkeyp
         assert "it broke" in ui.notice
 
 
+@pytest.mark.thorough
 async def test_another_process_reverts_if_the_kill_switch_fails():
     started = []
     session = FakeSession(fail_on="revert_all")

@@ -67,7 +67,7 @@ async def test_states_have_text_labels_in_every_theme(theme: str) -> None:
             assert "ctrl+r revert all" in ui.screen_text
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("theme", [None, "chaos"])
 def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
     options = ["--theme", theme] if theme else []
@@ -97,6 +97,7 @@ def test_dark_grays_stay_distinct_with_256_colors() -> None:
     assert get_color_number("c-kill") == 160  # red, not pink
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("theme", ["ansi", "mono"])
 async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
     async with open_app(view=fakes.build_detected(), theme=theme) as ui:
@@ -114,6 +115,7 @@ async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
             assert chip.style.reverse
 
 
+@pytest.mark.thorough
 async def test_switching_themes_redraws_frames_and_colours() -> None:
     async with open_app() as ui:
         assert "╭" in ui.screen_text

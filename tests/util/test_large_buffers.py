@@ -19,6 +19,7 @@ print(psutil.Process().memory_info().rss - before)
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it needs glibc")
 @pytest.mark.parametrize(("setup", "is_released"), [("keep_large_buffers_off_heap()", True), ("", False)])
 def test_freed_buffers_are_returned_to_the_system(setup: str, is_released: bool) -> None:

@@ -154,7 +154,7 @@ def test_long_values_are_truncated() -> None:
     assert len(render(t"`{text}`")) == MAX_CODE_CHARS + 2
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_mypy_rejects_strings(tmp_path: Path) -> None:
     calls = ['render(t"{1}")', 'render("a")', 'render(f"{1}")', 'render_page(t"a", f"{1}")', 'join_lines(*["a"])']
     program = "\n".join(["from console.util.markdown import join_lines, render, render_page", *calls])

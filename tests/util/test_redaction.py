@@ -39,7 +39,7 @@ def test_private_key_redaction_keeps_surrounding_lines() -> None:
     assert redact_shapes(text).split("\n") == ["before", *[REDACTED_TEXT] * 4, "after"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_ordinary_logs_stay_as_they_are() -> None:
     """Checks one line of each format from real recordings and raw load generator output."""
     lines: dict[str, str] = {}

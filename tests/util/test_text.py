@@ -42,6 +42,7 @@ def test_line_is_cut_to_the_limit() -> None:
     assert clean_line("x" * 50, limit=10) == "x" * 9 + "…"
 
 
+@pytest.mark.thorough
 @given(st.text(), st.text())
 def test_lines_can_be_cleaned_independently(a: str, b: str) -> None:
     assert "\n" not in clean_line(a + b)

@@ -31,7 +31,7 @@ def test_bad_request_is_refused_before_anything_starts(words: list[str], message
     assert message in result.output
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_dry_run_lists_a_quorum_failure() -> None:
     words = ["--stores", "6", "--zones", "2", "--dry-run", "--json"]
     result = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
@@ -43,7 +43,7 @@ def test_dry_run_lists_a_quorum_failure() -> None:
     assert verdicts["zone-kill"] == "FAIL"  # With three replicas in two zones, one zone holds a majority.
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("option", ["--dry-run", "--yes"])
 def test_missing_load_tool_is_reported_before_any_fault(option: str) -> None:
     words = [option, "--only", "store-kill", "--load", "./no-such-tool run"]

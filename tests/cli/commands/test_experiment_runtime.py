@@ -104,7 +104,7 @@ def validate_file(file: Path, *words: str) -> tuple[int, str]:
     return result.return_value, result.output
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> None:
     """One run prints the problems from both validators."""
     file = tmp_path / "x.yaml"

@@ -3,6 +3,8 @@
 import asyncio
 import json
 
+import pytest
+
 from console.cli.main import run
 from console.storage import fault_times, tickets
 from console.storage.database import open_database
@@ -10,6 +12,7 @@ from console.storage.fault_times import FaultTime
 from tests.support.builders import build_exit_incident
 
 
+@pytest.mark.thorough
 def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
     """Tickets T1 (tikv1) and T2 (tikv2) both open during a kill of tikv1, so only T1 counts as injected."""
 

@@ -113,7 +113,7 @@ async def test_closing_the_page_reverts_its_fault(tmp_path: Path) -> None:
         await wait_until(lambda: "revert" in list_audit_actions(home))
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
 async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: Path) -> None:
     home = tmp_path / "home"

@@ -24,6 +24,7 @@ def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
     return requested
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("command", "program"),
     [
@@ -69,6 +70,7 @@ def test_contradictory_sql_options_start_no_lab(specs: list[ScratchSpec], option
     assert specs == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", [["up"], ["experiment", "run", "domain-n-1", "--project", "lab"]])
 def test_tidb_cannot_be_added_to_an_existing_cluster(specs: list[ScratchSpec], command: list[str]) -> None:
     """`up` without --scratch, and --project, both select a Compose project instead of a scratch lab."""

@@ -88,9 +88,8 @@ def test_open_file_limit_is_a_one_line_error() -> None:
 ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("environ", [ASCII_ENVIRONMENT, {"PYTHONIOENCODING": "latin-1"}], ids=["ascii", "latin-1"])
-@pytest.mark.sampled(every=2)
 def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     """The terminal gets "yes" instead of "✓". The report file is always written in UTF-8."""
     words = [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "1"]

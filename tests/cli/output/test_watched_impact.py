@@ -96,7 +96,7 @@ def test_injection_waits_for_a_sql_baseline(cluster: Cluster, now: float, is_rea
     assert has_sql_baseline(replace(BLANK_VIEW, cluster=cluster, now=now)) is is_ready
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_stalls_match_what_the_apps_saw() -> None:
     command = [sys.executable, "-c", WATCH_BESIDE_A_DASHBOARD]
     environment = {**os.environ, "PYTHONHASHSEED": "0"}

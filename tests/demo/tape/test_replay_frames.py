@@ -10,7 +10,7 @@ from console.monitor.observe.record import read_record
 from console.session.replay.playback import ReplaySession
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_every_event_and_every_second_has_a_frame() -> None:
     record = read_record(Path(__file__).parents[2] / "records" / "kill_store_leader.jsonl.gz")
     session = ReplaySession(record)

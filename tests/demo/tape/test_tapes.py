@@ -46,7 +46,7 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
     return "\n".join(screen.display)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     script = load_scripts()["store-pause"]
     path = tmp_path / "x.cast"
@@ -74,7 +74,7 @@ def test_demo_passes_its_theme_to_the_asciicast(tmp_path: Path) -> None:
     assert record.call_args.kwargs["form"].theme == "projector"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     path = tmp_path / "x.cast"
     record_replay(

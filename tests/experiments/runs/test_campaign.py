@@ -228,7 +228,7 @@ def test_trend_says_better_or_worse(before: float, now: float, message: str) -> 
     assert describe_trend(before, now) == message
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_killed_campaign_is_resumed(tmp_path: Path) -> None:
     """A campaign that gets SIGKILL during a run repeats that run when it is resumed."""
     home, file = tmp_path / "state", tmp_path / "c.yaml"

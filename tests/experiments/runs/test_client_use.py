@@ -67,22 +67,26 @@ async def check_tool(session: Session, home: Path, words: list[str]) -> CheckSta
     return check_workload_use(session.cluster, session.pipeline.measure_impact()).status
 
 
+@pytest.mark.longest
 async def test_tool_behind_a_wrapper_script_is_proven(tmp_path: Path) -> None:
     async with open_cluster(tmp_path, load_command="true") as session:
         script = shlex.join(await build_program(session, "tool")) + " | cat"
         assert await check_tool(session, tmp_path, ["sh", "-c", script]) is CheckStatus.PASS
 
 
+@pytest.mark.longest
 async def test_tool_without_connections_is_not_proven(tmp_path: Path) -> None:
     async with open_cluster(tmp_path, load_command="true") as session:
         assert await check_tool(session, tmp_path, ["sh", "-c", IDLE_TOOL, "sysbench"]) is CheckStatus.UNKNOWN
 
 
+@pytest.mark.longest
 async def test_tool_on_another_cluster_is_not_proven(tmp_path: Path) -> None:
     async with open_cluster(tmp_path, load_command="true") as session, open_cluster(tmp_path / "other") as other:
         assert await check_tool(session, tmp_path, await build_program(other, "tool")) is CheckStatus.UNKNOWN
 
 
+@pytest.mark.longest
 async def test_remote_tool_is_proven_by_the_servers_counters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_meter, "list_connections", list)  # Its sockets would be on the other host.
     async with open_cluster(tmp_path, load_command="true") as session:
@@ -91,6 +95,7 @@ async def test_remote_tool_is_proven_by_the_servers_counters(tmp_path: Path, mon
         assert await check_tool(session, tmp_path, await build_program(session, "tool")) is CheckStatus.PASS
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("path", "status"), [("data", CheckStatus.PASS), ("static", CheckStatus.UNKNOWN)])
 async def test_only_a_probe_that_causes_requests_is_proven(tmp_path: Path, path: str, status: CheckStatus) -> None:
     """Both are pages of one app, whose background job always uses the cluster."""

@@ -71,6 +71,7 @@ def _alter_status(path: Path) -> None:
     path.write_text(json.dumps(data))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("failing", "damage"), DAMAGED_FILES)
 async def test_damaged_file_fails_only_its_own_check(
     tmp_path: Path, failing: str, damage: Callable[[Path], object]
@@ -100,6 +101,7 @@ async def test_live_injection_and_changed_log_are_reported(tmp_path: Path) -> No
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_injections_outside_the_run_are_not_counted(tmp_path: Path) -> None:
     """Injections of another console, or after the run's end, do not count."""
     db = await Database.open(tmp_path / "console.db")

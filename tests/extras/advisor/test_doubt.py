@@ -68,6 +68,7 @@ async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
     assert ".md: " in answer.sources[-1]
 
 
+@pytest.mark.thorough
 async def test_model_gets_longer_excerpts_of_same_sections() -> None:
     request = AdviceRequest(parse_question("fields of an experiment file", None), build_fact_sources(None), None)
     ((_, user_facts),) = await gather_facts(load_modes()[DEFAULT_MODE], request)

@@ -59,7 +59,7 @@ async def test_a_local_model_answers_without_key_and_budget() -> None:
     assert answer.cost_usd == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_model_answers_from_numbered_facts(model: Model) -> None:
     model.set_text("tikv1 was killed [S1].\n\n:details tikv1 - its log\n:inject kill everything\n:rm -rf /")
     answer = await model.ask("what is wrong?")

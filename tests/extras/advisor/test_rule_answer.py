@@ -261,7 +261,7 @@ async def test_undetectable_fault_gets_no_unrelated_repair_advice() -> None:
     assert "Restore connectivity" not in answer.text
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_every_fault_type_is_found_by_name() -> None:
     for kind in FAULTS:
         answer = await ask_advisor(None, f"how do I inject {kind}")

@@ -35,7 +35,7 @@ def test_evaluation_has_ninety_everyday_and_thirty_held_out_questions() -> None:
     assert not everyday & held_out
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_rules_answer_the_evaluation_questions() -> None:
     wrong = [
         (score.question, score.mistakes) for score in score_advisor(QUICK_WORLDS, Settings()) if not score.is_correct
@@ -43,7 +43,7 @@ def test_rules_answer_the_evaluation_questions() -> None:
     assert not wrong
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_model_that_keeps_to_the_facts_passes_and_one_that_invents_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """The last argument of `score_advisor` writes the responses of a mock model server."""
     monkeypatch.setenv("ANTHROPIC_API_KEY", "sk-ant-canary-0123456789")

@@ -1,8 +1,11 @@
 """Test the failure modes screen: showing evidence for the selected mode, and rerunning it with Enter."""
 
+import pytest
+
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 async def test_screen_shows_evidence_and_reruns_trials() -> None:
     """The mock session has three modes. The second, store-paused, failed because it was misdiagnosed as a kill."""
     async with open_app() as driver:

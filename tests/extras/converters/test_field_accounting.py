@@ -111,7 +111,7 @@ def change_value(value: Any) -> Any:
     return value.replace(digits, str(int(digits) * 3 // 2 + 1)) if digits and digits in value else "other"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("seed", range(3))
 def test_no_field_is_lost_silently(seed: int) -> None:
     for data in build_files(random.Random(seed)):

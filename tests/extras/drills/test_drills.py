@@ -81,9 +81,8 @@ def test_twenty_drills_are_sorted_into_four_levels() -> None:
     assert set(levels) == LEVEL_NAMES.keys(), "a level without a drill would count as finished"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("name", QUICK_DRILLS)
-@pytest.mark.sampled(every=3)
 def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
     """`chaos-console drill run all` tests all of them, with any seed."""
     result = try_drill(load_drills()[name], seed=2)
@@ -91,9 +90,8 @@ def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
     assert not result.wrong.passed, result.wrong.lines
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("name", [drill.name for drill in load_drills().values() if drill.faults])
-@pytest.mark.sampled(every=3)
 def test_drill_can_be_solved_from_the_observations(name: str) -> None:
     score = play_drill(
         load_drills()[name], seed=4, right=True, answer=_answer_as_explained, answer_delay_s=SYMPTOM_DELAY_S

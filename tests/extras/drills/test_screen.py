@@ -40,6 +40,7 @@ async def test_footer_shows_hint_key() -> None:
         assert "space hint" in driver.read_text("Footer")
 
 
+@pytest.mark.thorough
 async def test_ended_drill_shows_its_lesson() -> None:
     ended_sheet = replace(
         screen_data.DRILL_SHEET,
@@ -55,6 +56,7 @@ async def test_ended_drill_shows_its_lesson() -> None:
         assert "The drill has ended." in driver.read_text("#drill-form")
 
 
+@pytest.mark.thorough
 async def test_without_a_drill_the_screen_lists_them_and_enter_starts_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """A drill needs its own session, so the app records the choice and quits."""
     entries = (DrillEntry("frozen", "A store is silent", "basics", 80), DrillEntry("full", "Full", "basics"))

@@ -38,7 +38,7 @@ def run_synth(out: Path, *args: str, code: int = 0) -> str:
     return process.stdout + process.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     args = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
     assert "1 contradiction" in run_synth(out, *args)
@@ -101,7 +101,7 @@ def test_inputs_with_same_name_are_both_read(out: Path) -> None:
     assert "too many inputs (52); the maximum is 50" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_stages_run_alone_and_one_map_covers_all_sessions(out: Path) -> None:
     notes = ("--input", str(out.parent / "notes.txt"))
     for session in ("a", "b"):

@@ -32,8 +32,12 @@ async def wait_for_record(lab_env: LabEnv, path: Path, injection: str) -> None:
         with closing(sqlite3.connect(path)) as db:
             return db.execute("SELECT count(*) FROM audit WHERE action='revert'").fetchone()[0]
 
+    def has_revert_steps() -> bool:
+        return list_steps(path, injection)[-2:] == ["reverting", "reverted"]
+
+    # The audit log and the journal are written in separate transactions, in either order.
     await lab_env.wait_until(lambda: asyncio.to_thread(count_audit_rows), "the audit row")
-    assert list_steps(path, injection)[-2:] == ["reverting", "reverted"]
+    await lab_env.wait_until(lambda: asyncio.to_thread(has_revert_steps), "the revert in the journal")
     assert count_audit_rows() == 1
 
 

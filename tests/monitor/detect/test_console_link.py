@@ -111,6 +111,7 @@ def test_timeout_on_a_lossy_link_does_not_hide_that_the_loss_is_shared() -> None
     assert ("tikv1", Symptom.RESENDS) not in feed(detection, stream, 18, 19)
 
 
+@pytest.mark.thorough
 def test_refusal_that_began_just_after_a_cut_keeps_its_onset() -> None:
     """Otherwise, a server that is still starting seems to have failed again."""
     detection, stream = Detection(), Stream()

@@ -210,6 +210,7 @@ def test_a_lost_source_is_not_a_dead_cluster(detection: Detection, stream: Strea
     assert feed_all(detection, [*extra, *stream.run(30, 60)]) == ()
 
 
+@pytest.mark.thorough
 def test_injector_observations_do_not_affect_detection(detection: Detection, stream: Stream) -> None:
     without_injector = Detection()
     feed_all(without_injector, Stream().run(0, 30))

@@ -40,6 +40,7 @@ def list_diagnoses(pipeline: DiagnosisPipeline) -> list[str]:
     return [f"{each.diagnosis.fault} on {each.diagnosis.component}" for each in pipeline.diagnosed]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("paths", "diagnoses"),
     [
@@ -58,6 +59,7 @@ def test_measurements_from_inside_name_the_fault(paths: dict, diagnoses: list[st
     assert list_diagnoses(observe(measure)) == diagnoses
 
 
+@pytest.mark.thorough
 def test_measurement_that_stops_is_unknown() -> None:
     def measure(t: float) -> Iterator[Observation]:
         for name in STORES if t % 0.5 == 0 and t < FAULT_AT_S + 5 else ():
@@ -71,12 +73,14 @@ def test_measurement_that_stops_is_unknown() -> None:
     assert not pipeline.cluster.is_path_measured("tikv1")
 
 
+@pytest.mark.thorough
 def test_proxy_socket_does_not_hide_a_delay_on_a_busy_host() -> None:
     pipeline = observe(lambda t: [Observation(t, "console", "host", {"pressure": 70.0})], delay_ms=50)
 
     assert list_diagnoses(pipeline) == ["unknown on tikv1"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("before", "after", "is_reported"),
     [

@@ -187,6 +187,7 @@ def test_sequential_kills_are_not_a_rolling_restart() -> None:
     assert all(entry.diagnosis.fault == "kill" and not entry.incident.restarted_before for entry in pipeline.diagnosed)
 
 
+@pytest.mark.thorough
 def test_stalled_console_blames_no_component() -> None:
     stream = Stream()
     pipeline = start_pipeline(stream, healthy_s=30)

@@ -154,6 +154,7 @@ def test_previously_responsive_store_has_grace_period_for_first_scrape(silent: r
     assert bool(detection.incidents) is is_lost
 
 
+@pytest.mark.thorough
 def test_exit_during_scrape_is_not_backdated_to_scrape_start() -> None:
     detection = observe_minute(is_silent=lambda t: t > 52, has_heartbeats=True)
     stream = Stream()
@@ -173,6 +174,7 @@ def test_host_counts_as_busy_for_a_minute_after_pressure_drops(calm_s: int, is_b
     assert detection.cluster.observer.is_host_busy is is_busy
 
 
+@pytest.mark.thorough
 def test_store_counts_as_responsive_during_scrape() -> None:
     detection = observe_minute(is_silent=lambda t: t >= 57)
     late = Finding(

@@ -91,6 +91,7 @@ def test_store_that_exited_before_the_session_is_not_described_as_running() -> N
     assert Clue.RUNNING not in evidence.clues
 
 
+@pytest.mark.thorough
 def test_lagging_replicas_alone_do_not_prove_a_partition() -> None:
     pipeline, stream = DiagnosisPipeline(), Stream()
     diagnose(pipeline, stream, 0, 30)

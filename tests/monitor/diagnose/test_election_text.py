@@ -75,6 +75,7 @@ def test_ongoing_stall_gets_no_comparison() -> None:
     assert "account" not in narrative
 
 
+@pytest.mark.longest
 def test_election_timeout_does_not_explain_stall_on_paused_store() -> None:
     """Connections to a paused store hang instead of breaking, so the stall far outlasts the election."""
     assert "(10 ticks × 200ms). That does not account for this " in run_fault(TUNED, "pause", seconds=30).narrative

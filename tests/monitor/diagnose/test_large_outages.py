@@ -51,7 +51,7 @@ def test_second_lost_zone_is_a_quorum_loss_that_names_both(records: Path) -> Non
     assert {region.leader for region in evaluate_shown_regions(view)} == {None}
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_both_diagnoses_are_kept_after_the_recovery(records: Path) -> None:
     first, second = (each.diagnosis for each in replay_until(records, 148).diagnosed[:2])
     assert (first.fault, first.place) == ("partition", "zone:c")

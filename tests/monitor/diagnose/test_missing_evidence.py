@@ -58,8 +58,8 @@ def test_healthy_cluster_has_no_incident(run):
     assert list_diagnoses(observe(run)) == []
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("run", HEALTHY_RUNS)
-@pytest.mark.sampled(every=2)
 def test_gap_never_diagnoses_a_fault(run):
     random = Random(run)
     sources = sorted({obs.src for obs in observe(run)})

@@ -29,7 +29,7 @@ OUTAGES = {
 }
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("name", OUTAGES)
 def test_each_outage_opens_one_incident_with_its_lead(name: str) -> None:
     pipeline = DiagnosisPipeline()

@@ -66,6 +66,7 @@ def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
     assert report["score"]["right"] is True
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("blind", [False, True], ids=["host-aware", "data-plane"])
 @pytest.mark.parametrize("name", ["steady", "steady_with_stats"])
 def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
@@ -126,7 +127,7 @@ def test_client_only_diagnosis_has_low_confidence(name: str) -> None:
     assert RECORDINGS[name].fault in [h["fault"] for h in incident["hypotheses"]]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_diagnosis_does_not_depend_on_injector_lines() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     with_lines = build_report(record)
@@ -134,7 +135,7 @@ def test_diagnosis_does_not_depend_on_injector_lines() -> None:
     assert build_report(record) == with_lines
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_ground_truth_is_reported_only_on_request() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)

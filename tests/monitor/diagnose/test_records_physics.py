@@ -88,6 +88,7 @@ def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
         stream.broken[member, kind] = answer
 
 
+@pytest.mark.thorough
 def test_pd_health_is_stale_once_another_member_hangs() -> None:
     """A frozen leader makes its followers hang one by one, although no store or follower has failed."""
     recorder, stream = start_recorder()
@@ -102,6 +103,7 @@ def test_pd_health_is_stale_once_another_member_hangs() -> None:
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
+@pytest.mark.thorough
 def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     recorder, stream = start_recorder(blind=True)
     # pd0 freezes. Its followers hang too, because they forward requests to it.
@@ -119,6 +121,7 @@ def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
+@pytest.mark.thorough
 def test_pd_quorum_loss_is_diagnosed_without_engine_data() -> None:
     recorder = Recorder()
     stream = Stream()
@@ -132,6 +135,7 @@ def test_pd_quorum_loss_is_diagnosed_without_engine_data() -> None:
     assert recorder.get_diagnosis() == ("quorum-loss", "pd")
 
 
+@pytest.mark.thorough
 def test_member_that_logs_its_shutdown_is_diagnosed_as_stop() -> None:
     recorder = Recorder()
     stream = Stream()
@@ -145,6 +149,7 @@ def test_member_that_logs_its_shutdown_is_diagnosed_as_stop() -> None:
     assert recorder.get_diagnosis() == ("stop", "pd2")
 
 
+@pytest.mark.thorough
 def test_kill_and_stop_are_reported_as_ambiguous_without_an_exit_code() -> None:
     recorder = Recorder()
     stream = Stream()
@@ -159,6 +164,7 @@ def test_kill_and_stop_are_reported_as_ambiguous_without_an_exit_code() -> None:
     assert ranked[0].confidence < 0.75
 
 
+@pytest.mark.thorough
 def test_failed_start_does_not_change_earlier_stop_diagnosis() -> None:
     """The store shuts down gracefully and then crashes on its next start."""
     recorder, stream = start_recorder(blind=True)
@@ -191,6 +197,7 @@ def test_pd_operators_identify_evicted_store() -> None:
     assert recorder.only_incident.incident.ended is None, "the scheduler stays when its operators are done"
 
 
+@pytest.mark.thorough
 def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
     recorder = Recorder()
     stream = Stream()
@@ -203,6 +210,7 @@ def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
     assert recorder.get_diagnosis() == ("bandwidth", "tikv2")
 
 
+@pytest.mark.thorough
 def test_trickling_link_suggests_loss_and_not_partition() -> None:
     """Throughput falls to an uneven 1% of the baseline. A partition would leave under 10 ops/s."""
     recorder = Recorder()
@@ -263,6 +271,7 @@ def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
     assert (recorder.get_diagnosis() == ("overload", "ycsb")) is is_overload
 
 
+@pytest.mark.thorough
 def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
     recorder, stream = start_recorder()
     for turn in range(4):  # 4s paused, 4s running
@@ -282,6 +291,7 @@ def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
     ]
 
 
+@pytest.mark.thorough
 def test_leader_loss_and_pending_peers_of_a_live_store_are_a_peer_partition() -> None:
     recorder = Recorder()
     stream = Stream()

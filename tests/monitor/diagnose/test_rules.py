@@ -43,6 +43,7 @@ def test_supporting_evidence_never_lowers_a_score(signature: Signature, present:
             assert score_clues(signature, present | {clue}) >= score_clues(signature, present)
 
 
+@pytest.mark.thorough
 @given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
 def test_missing_signal_does_not_change_the_score(signature: Signature, present: set[str]) -> None:
     found = {clue: weight for clue, weight in signature.weights.items() if clue in present}
@@ -119,6 +120,7 @@ def test_exit_code_distinguishes_a_kill_from_a_stop(code: str, fault: str) -> No
     assert diagnosed.diagnosis.fault == fault
 
 
+@pytest.mark.thorough
 def test_exit_and_return_is_diagnosed_as_restart() -> None:
     pipeline = start_pipeline()
     stream = Stream()
@@ -150,6 +152,7 @@ def test_refusing_store_is_diagnosed_as_partition_in_data_plane_mode() -> None:
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("partition", "tikv1")
 
 
+@pytest.mark.thorough
 def test_two_lost_stores_of_three_are_a_quorum_loss() -> None:
     pipeline = start_pipeline()
     stream = Stream()
@@ -162,6 +165,7 @@ def test_two_lost_stores_of_three_are_a_quorum_loss() -> None:
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("quorum-loss", "tikv")
 
 
+@pytest.mark.thorough
 def test_a_narrative_is_short_and_says_what_to_do() -> None:
     pipeline = start_pipeline()
     stream = Stream()
@@ -229,6 +233,7 @@ def test_leader_transfer_and_return_are_one_incident() -> None:
     assert diagnosed.diagnosis.confidence > 0.9
 
 
+@pytest.mark.thorough
 def test_hypotheses_include_components_without_direct_evidence() -> None:
     """This happens when all of a lab's servers are replaced while one has an open incident."""
     death = Finding(
@@ -296,6 +301,7 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
     assert diagnose(incident, cluster, rank_hypotheses(incident, cluster)).fault == fault
 
 
+@pytest.mark.thorough
 def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
     """Below 50% confidence, a hypothesis is more likely wrong than right."""
     cluster = start_pipeline().cluster

@@ -124,11 +124,13 @@ def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
     assert diagnose_change(before, after) == []
 
 
+@pytest.mark.thorough
 def test_store_symptom_does_not_hide_an_unrelated_cause() -> None:
     diagnoses = diagnose_change(NORMAL, failing(READ_ONLY_MODE, percent=50), store_answer=SILENT_ANSWER)
     assert "read-only on tidb" in diagnoses
 
 
+@pytest.mark.thorough
 def test_tidb_is_not_blamed_while_a_store_has_yet_to_answer() -> None:
     assert diagnose_change(NORMAL, HUNG, store_answer=None, seconds=20) == ["unknown on cluster"]
 
@@ -257,7 +259,7 @@ def test_disconnect_after_a_commit_is_not_a_second_commit() -> None:
     assert values["sql_type_n/Commit"] == 4
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("outage", "header", "text"),
     [

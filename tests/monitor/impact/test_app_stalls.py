@@ -120,6 +120,7 @@ def read_game_day(run: int) -> Rounds:
 
 # The rounds are from TiDB 8.5.3 on an overloaded host, and the expected stalls are from the apps' own logs. `billing`
 # runs a job every 2s, so its stalls are the requests that took over 5s.
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("run", "fault", "expected"),
     [

@@ -134,6 +134,7 @@ def test_outage_takes_ten_seconds(seconds: int, is_outage: bool) -> None:
     assert bool(run([fail(1)] * seconds).diagnosed) == is_outage
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("after", [STEADY, QUIET], ids=["recovers", "gives up"])
 @pytest.mark.parametrize("before", [[], STEADY], ids=["from the start", "after traffic"])
 def test_outage_ends_with_the_last_attempt(before: list[Counter], after: list[Counter]) -> None:

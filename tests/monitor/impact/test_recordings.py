@@ -38,6 +38,7 @@ def read_client_losses(path: Path) -> list[tuple[ImpactType, Period]]:
     return losses
 
 
+@pytest.mark.longest
 def test_tidb_counters_match_client_impact_behind_haproxy(records: Path) -> None:
     expected = read_client_losses(records / "clients" / "tidb_behind_haproxy.csv")
 
@@ -50,6 +51,7 @@ def test_tidb_counters_match_client_impact_behind_haproxy(records: Path) -> None
         assert (period.began, period.seconds) == pytest.approx((truth.began, truth.seconds), abs=TOLERANCE_S)
 
 
+@pytest.mark.longest
 def test_store_counters_report_no_false_stall_or_false_all_clear(records: Path) -> None:
     """This recording has no read probes, and its stores publish their counters in bursts."""
     expected = read_client_losses(records / "clients" / "tikv_bare_processes.csv")
@@ -74,6 +76,7 @@ def test_sysbench_stall_excludes_its_slow_tail_and_the_load_of_the_data_check(re
     assert impact.find_longest(ImpactType.STALLED).baseline_ops == pytest.approx(6.5, abs=1)
 
 
+@pytest.mark.longest
 def test_routine_error_with_backoff_is_a_critical_outage(records: Path) -> None:
     with (records / "clients" / "duplicate_key_outage.csv").open() as file:
         rows = [row for row in csv.DictReader(file) if int(row["second"]) > 600]
@@ -84,6 +87,7 @@ def test_routine_error_with_backoff_is_a_critical_outage(records: Path) -> None:
     assert diagnosed.impact.error_codes == (("1062", sum(int(row["failed"]) for row in rows)),)
 
 
+@pytest.mark.longest
 def test_errors_of_a_long_outage_are_counted_once(records: Path) -> None:
     """The client failed from its first statement. TiDB had counted 2,285 errors when the recording ends."""
     pipeline = evaluate_record(read_record(records / "clients" / "long_error_outage.jsonl.gz"))
@@ -94,6 +98,7 @@ def test_errors_of_a_long_outage_are_counted_once(records: Path) -> None:
     assert diagnosed.impact.errors == pytest.approx(2285, rel=0.01)
 
 
+@pytest.mark.longest
 def test_five_kinds_of_outage_match_an_independent_client(records: Path) -> None:
     """The figures are the client's own: its longest time without a success, and the errors that it got."""
     expected = [

@@ -82,7 +82,7 @@ def test_stall_stays_open_when_measurement_stops() -> None:
     assert period.is_ongoing is True
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     # `play` runs steps on a simulated cluster and returns the UI states. A number is a wait in seconds.
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader

@@ -106,7 +106,7 @@ async def test_unhealthy_regions_are_listed_among_thousands() -> None:
     assert [health.state for health in evaluated] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_regions_are_polled_during_elections_and_on_demand() -> None:
     async def watch_kill() -> None:
         async with open_virtual_session(seed=1) as session:

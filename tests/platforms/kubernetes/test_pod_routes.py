@@ -117,6 +117,7 @@ async def test_dead_store_is_down_behind_port_forwards(lab: KubeLab, server: Sim
     assert await read_known_reach(lab, "tikv1") is Reach.RESET
 
 
+@pytest.mark.thorough
 async def test_route_follows_the_firewall(lab: KubeLab, kube: KubeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pod_routes, "CHECK_PERIOD_S", 0.0)
     monkeypatch.setattr(pod_routes, "FALLBACK_CHECK_PERIOD_S", 0.0)
@@ -130,6 +131,7 @@ async def test_route_follows_the_firewall(lab: KubeLab, kube: KubeServer, monkey
         assert await read_known_reach(lab, "tikv1") is Reach.OK
 
 
+@pytest.mark.thorough
 async def test_doctor_accepts_port_forwards_without_proxy_permission(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.update(f"{verb} pods/proxy" for verb in ("get", "create", "delete"))
     (note,) = await list_problems(lab)
@@ -145,6 +147,7 @@ async def test_doctor_fails_if_neither_route_works(lab: KubeLab, kube: KubeServe
     assert "pods/portforward is forbidden" in failure.message
 
 
+@pytest.mark.thorough
 async def test_doctor_names_a_single_unreachable_pod(lab: KubeLab, kube: KubeServer) -> None:
     kube.proxy_blocks = {"tikv1"}
     (failure,) = await list_problems(lab)

@@ -42,6 +42,7 @@ async def lab(server: SimServer) -> AsyncIterator[KubeLab]:
     await opened.disconnect()
 
 
+@pytest.mark.thorough
 async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
     checks = await check_all(lab)
     assert not [check for check in checks if check.ok is False]
@@ -61,6 +62,7 @@ async def test_missing_permission_is_reported_with_rbac_rule(
     assert f"resources: [{permission.resource}], verbs: [{permission.verb}]" in missing.remedy
 
 
+@pytest.mark.thorough
 async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     """It is needed only to remove a fault that a node could not apply."""
     kube.denied.add("patch podiochaos")
@@ -69,6 +71,7 @@ async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
+@pytest.mark.thorough
 async def test_exec_permission_is_named_for_packet_loss(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.update({"get pods/exec", "create pods/exec"})
     (missing,) = [check for check in await check_all(lab) if check.name == "rights"]
@@ -76,6 +79,7 @@ async def test_exec_permission_is_named_for_packet_loss(lab: KubeLab, kube: Kube
     assert missing.message == "packet loss cannot be diagnosed: missing permission to get, create pods/exec"
 
 
+@pytest.mark.thorough
 async def test_port_forward_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     """Without TLS, monitoring uses the API server's proxy, and only the built-in clients need port-forwards."""
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
@@ -118,6 +122,7 @@ async def test_fault_that_operator_2_undoes_is_refused(lab: KubeLab, kind: str) 
         await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", params={}, duration_s=60))
 
 
+@pytest.mark.thorough
 async def test_missing_chaos_mesh_is_reported(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:
     def uninstall_chaos_mesh() -> None:
         kube.has_chaos_mesh = False
@@ -126,6 +131,7 @@ async def test_missing_chaos_mesh_is_reported(lab: KubeLab, server: SimServer, k
     assert [check.message for check in await check_all(lab) if "not installed" in check.message]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("address", "message"),
     [("kube:///nowhere/", "the namespace nowhere does not exist"), ("kube:///tidb/other", "of the cluster other")],
@@ -143,12 +149,14 @@ async def test_namespace_without_a_cluster_is_named(server: SimServer, address: 
     assert "--namespace" in missing.remedy
 
 
+@pytest.mark.thorough
 async def test_unavailable_webhook_is_reported_with_fix(lab: KubeLab, kube: KubeServer) -> None:
     kube.chaos.is_webhook_down = True
     (missing,) = [check for check in await check_all(lab) if check.ok is False]
     assert "rollout restart" in missing.remedy
 
 
+@pytest.mark.thorough
 async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
     """With its filter enabled, Chaos Mesh ignores namespaces without the annotation, such as the simulated `tidb`."""
     real_request = lab.pods.api.request

@@ -224,6 +224,7 @@ async def test_multiple_clusters_require_a_choice(servers: MockServers, tmp_path
         other.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("args", "config", "dialled", "status"),
     [

@@ -270,6 +270,7 @@ def test_exiting_process_reports_no_limits(
     assert units.add_unit_state(facts, "pd-2379.service", unit_properties).limits.get("Memory") == memory
 
 
+@pytest.mark.thorough
 def test_ssh_directory_is_removed_when_console_is_killed() -> None:
     program = "from console.platforms.processes.tiup import ssh\n"
     program += "print(ssh._make_temporary_folder()[0], flush=True); input()"

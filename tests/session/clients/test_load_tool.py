@@ -54,6 +54,7 @@ def is_alive(pid: int) -> bool:
     return False
 
 
+@pytest.mark.longest
 @pytest.mark.skipif(not shutil.which("sysbench"), reason="sysbench is not installed")
 async def test_sysbench_is_measured_and_restarted_after_losing_its_connection(tmp_path: Path) -> None:
     with run_mariadb() as server:
@@ -164,6 +165,7 @@ def run_experiment(home: Path, command: str) -> subprocess.Popen[str]:
     return subprocess.Popen(args, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
+@pytest.mark.longest
 def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
     with run_experiment(tmp_path, build_script(f"echo $$ > {tmp_path}/pid; {PRINT_REPORT}; exec sleep 600")) as console:
         assert any(" load " in line for line in console.stdout)  # blocks until the load has started
@@ -177,6 +179,7 @@ def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
     assert not is_alive(pid)
 
 
+@pytest.mark.longest
 def test_experiment_is_refused_if_its_tool_does_not_start(tmp_path: Path) -> None:
     """`-p hunter2` looks like a password option, and the script echoes its value as `$1`."""
     with run_experiment(tmp_path, "sh -c 'echo denied: $1; exit 1' -p hunter2") as console:

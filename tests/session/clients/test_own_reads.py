@@ -95,6 +95,7 @@ async def test_read_probes_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch
             assert await wait_for_timestamp(session)
 
 
+@pytest.mark.longest
 async def test_tso_stalls_until_paused_pd_leader_is_replaced(tmp_path: Path) -> None:
     with SimServer(speed=2.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:

@@ -51,6 +51,7 @@ async def read_spent_usd() -> float:
         return await read_cost_today(db, time.time())
 
 
+@pytest.mark.thorough
 def test_only_the_gate_creates_clients() -> None:
     files = Path(console.__file__).parent.rglob("*.py")
     assert [file.name for file in files if re.search(rb"\bModelClient\(", file.read_bytes())] == ["model_gate.py"]
@@ -71,6 +72,7 @@ def test_config_file_is_consent_but_a_key_is_not(table: dict[str, Any], is_enabl
     assert (not gate.refusal, not gate.question) == (is_enabled, is_enabled)
 
 
+@pytest.mark.thorough
 async def test_request_needs_consent_for_its_server(paid_model: ScriptedEndpoint) -> None:
     gate = ModelGate(Settings())
     with pytest.raises(RequestRefusedError, match="not enabled"):

@@ -137,7 +137,7 @@ def test_poisson_bound_of_zero_events_is_three() -> None:
     assert calculate_poisson_bound(0) == pytest.approx(3.0, abs=0.01)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_flight_is_deterministic() -> None:
     first = run_flight(CRASH_CASE)
     second = run_flight(CRASH_CASE)
@@ -153,7 +153,7 @@ def test_sham_fault_raises_no_incident() -> None:
     assert all(view.incidents == () for view in sham.results_by_mode.values())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(("staged", "fault"), [("cut", "partition"), ("pause", "pause")])
 def test_direct_probe_distinguishes_a_partition_from_a_pause(staged: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
@@ -189,7 +189,7 @@ def test_report_is_rendered_and_thresholds_are_checked() -> None:
     assert eval_report.list_violations(result) == ["data-plane: both_top1 is 0.10, below 0.96"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["dev", "eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
     assert run([*arguments, "--out", str(tmp_path)]) == ExitCode.OK

@@ -25,7 +25,7 @@ def simulate_fault(fault: FaultType, target: str = "store", lasts_s: float = 40.
     return run_flight(case)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("fault", "diagnosis"),
     [
@@ -54,7 +54,7 @@ def test_invisible_fault_raises_no_incident(fault: FaultType) -> None:
     assert not any(score_flight(flight, mode).has_fault for mode in MODES)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_rolling_restart_is_diagnosed_as_a_restart_in_every_mode() -> None:
     """Each store restarts in its own container. `planned` is only for instances that were replaced by new ones."""
     flight = simulate_fault(FaultType.ROLLING_RESTART, "all-stores", lasts_s=90.0)

@@ -40,7 +40,7 @@ def test_evaluation_does_not_start_without_a_key(
     assert " runs; last " not in shown.err  # no progress line, so no simulation ran
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
@@ -60,7 +60,7 @@ async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.M
     assert diagnosed[1].results_by_mode[model_diagnosis.MODEL_MODE].incidents == ()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash = run_flight(build_case(load_scenarios()["store-crash"], severity="full", load="target", seed=21))
@@ -74,7 +74,7 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
     assert score_flight(diagnosed[0], model_diagnosis.MODEL_MODE).said == "unknown"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_json_has_the_model_usage(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     async def diagnose(*_: Any) -> tuple[list[Any], model_diagnosis.ModelUsage]:
         return [], model_diagnosis.ModelUsage(requests=3, failures=1, tokens_in=900, tokens_out=70)

@@ -63,6 +63,7 @@ def evaluate(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
     return pipeline.cluster.get_port_probe(TARGET).reach, faults
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("fault", "reach"), [("kill", Reach.REFUSED), ("pause", Reach.SILENT)])
 async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: str, reach: Reach) -> None:
     simulated: list[Observation] = []

@@ -22,6 +22,7 @@ def has_tuned_settings(cluster: Cluster) -> bool:
     return list(read_raft_settings(cluster).values()) == [TUNED_RAFT] * 3 and read_pd_settings(cluster) == TUNED_PD
 
 
+@pytest.mark.thorough
 def test_settings_are_read_in_virtual_time() -> None:
     async def observe() -> Cluster:
         async with open_virtual_session(seed=1, cluster=ClusterSpec(raft=TUNED_RAFT, pd=TUNED_PD)) as session:

@@ -25,6 +25,7 @@ def test_events_run_in_time_order(moments: list[float]) -> None:
     assert len(calls) == len(moments)
 
 
+@pytest.mark.thorough
 @given(st.lists(st.floats(0.01, 30), min_size=1, max_size=20))
 def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
     """Advancing in many small steps or one large step runs the same events."""

@@ -190,7 +190,7 @@ def test_status_port_counts_statements() -> None:
         assert reduce_sql_metrics(httpx.get(f"{url}/metrics").text)["sql_n"] == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(("stale_reads", "verdict"), [(False, Verdict.VALID), (True, Verdict.VIOLATED)])
 async def test_consistency_check_runs_over_sql_in_real_time(tmp_path, stale_reads: bool, verdict: Verdict) -> None:
     """Stale reads can miss acknowledged writes, so the check must report them as a violation."""

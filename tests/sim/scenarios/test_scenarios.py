@@ -103,7 +103,7 @@ def test_every_mode_can_be_checked() -> None:
     assert {s.id for s in ALL_SCENARIOS.values() if s.not_checkable} == CHECKED_APART
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_scenario_run_is_checked(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["catalogue", "run", "pd-follower-crash"]) == ExitCode.OK
     assert "1 defended" in capsys.readouterr().out  # "Defended" means that the check passed.

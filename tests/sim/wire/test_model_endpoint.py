@@ -57,7 +57,7 @@ async def _ask_model(server: SimServer, scenario: str, wait_s: float = 10.0) -> 
         return texts, stream.current_message_snapshot
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_response_streams_in_chunks_with_narrative_first(model_sim: SimServer) -> None:
     """The response follows the schema and uses values from the prompt."""
 
@@ -148,6 +148,7 @@ async def test_queued_scenarios_run_in_order(model_sim: SimServer) -> None:
         model_sim.model.queue_scenarios(["nonsense"])
 
 
+@pytest.mark.thorough
 async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer]) -> None:
     """The server notes that the client hung up."""
     server = simulator(model=ScriptedEndpoint(ModelBehaviour(pace_s=0.05)))

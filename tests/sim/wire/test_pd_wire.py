@@ -348,6 +348,7 @@ def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
         assert "nil pointer" in panic.text
 
 
+@pytest.mark.thorough
 def test_killed_leader_causes_500_until_election(sim: SimServer) -> None:
     """Followers say `redirect failed`, /health names the dead member, and members keep it in their list."""
     old_leader = _find_leader(sim)
@@ -398,6 +399,7 @@ def test_paused_leader_makes_forwarded_requests_hang(sim: SimServer) -> None:
             http.get(f"{sim.addresses.pd[old_leader]}{API_PREFIX}/ping", timeout=0.3)
 
 
+@pytest.mark.thorough
 def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
     """Forwarded requests return 503, local leader lookups return null, and /health still responds."""
     survivor = _find_leader(sim)

@@ -149,7 +149,7 @@ def test_app_arguments_are_not_parsed_as_console_options() -> None:
     assert remove_web_options(words) == ["--url", URL, "--", "shop", "--port", "1"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_app_startup_failure_shows_output_and_injects_nothing() -> None:
     """The terminal shows only the end of the app's output. The log has all of it."""
     result = run_console(
@@ -164,7 +164,7 @@ def test_app_startup_failure_shows_output_and_injects_nothing() -> None:
     assert "not ready: it exited with exit code 4; nothing was injected" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_app_crash_is_reported_with_output_and_restart_result(tmp_path: Path) -> None:
     options = ["--sim", "--only", "pd-leader-transfer", "--json", "--junit", str(tmp_path / "junit.xml")]
     with reserve_port() as port:

@@ -7,6 +7,7 @@ groups of 8 zero-padded bytes, each followed by 255 minus the padding length.
 from bisect import bisect_right
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -39,6 +40,7 @@ def test_encoded_prefix_strips_only_timestamp(key: bytes) -> None:
     assert find_encoded_prefix(encode_key(key) + TIMESTAMP) == encode_key(key)
 
 
+@pytest.mark.thorough
 @given(KEYS, KEYS)
 def test_boundaries_are_encoded_keys_and_leave_no_region_empty(transactional, raw) -> None:
     sample = KeySample([encode_key(key) for key in transactional], raw)

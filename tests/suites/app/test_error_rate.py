@@ -62,7 +62,7 @@ def test_errors_at_the_baseline_rate_are_not_blamed(tmp_path, monkeypatch, seed,
     assert trial.verdict is Survival.SURVIVED, trial
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_restarted_process_that_passes_only_some_probes_does_not_count_as_working(tmp_path, monkeypatch) -> None:
     """A new process fails too, so the errors cannot be blamed on the old one's recovery."""
     trial = run_flaky_app(tmp_path, monkeypatch, seed=0, before=0, after=0.4, restarted=0.4)

@@ -50,6 +50,7 @@ def test_static_page_is_inconclusive_after_every_store_was_tried(run_test, monke
     assert "kept passing while each store was down" in result["faults"][0]["reason"]
 
 
+@pytest.mark.longest
 def test_honest_app_passes_although_other_clients_keep_another_store_busier(run_test, monkeypatch) -> None:
     monkeypatch.setattr(store_search, "rank_stores", lambda _: ["tikv1", "tikv2", "tikv0"])
     result = run_test("pd-leader-transfer,store-kill")

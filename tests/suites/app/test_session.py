@@ -29,6 +29,7 @@ from .simulated_runs import play_faults
 pytestmark = pytest.mark.thorough
 
 
+@pytest.mark.longest
 def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
     names = ("cluster-restart", "store-partition", "pd-leader-pause")
     restart, store, leader = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
@@ -50,6 +51,7 @@ def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:
     assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
 
 
+@pytest.mark.longest
 def test_broken_app_is_restarted_before_next_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     probe = SimulatedApplication.probe
 
@@ -81,6 +83,7 @@ def test_injection_is_refused_until_app_is_ready(monkeypatch: pytest.MonkeyPatch
     assert run_in_virtual_time(inject()) == "APP_NOT_READY"
 
 
+@pytest.mark.longest
 def test_demo_shows_app_in_map_status_and_summary() -> None:
     """The demo pauses the PD leader under sim:stuck. Its frames are successive views of the UI."""
     demo = play_demo(find_script("app"), 1)

@@ -253,7 +253,7 @@ def test_table_range_matches_the_region_boundaries_of_tidb() -> None:
     assert end.hex().upper() == "7480000000000000FF6F00000000000000F8"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_periodic_lock_waits_and_missing_rounds_never_excuse_late_app() -> None:
     """SQL is back by 23s and the app no earlier than 36s, so it is always more than 10s late."""
     random = Random(1)

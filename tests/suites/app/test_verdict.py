@@ -364,7 +364,7 @@ def draw_seconds(random: Random, max_length: int) -> set[int]:
     return set(range(began, began + random.randint(1, max_length)))
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("worsened", ["failing", "silent", "unread"])
 def test_more_errors_longer_outage_or_less_evidence_never_gives_pass(worsened: str) -> None:
     random = Random(worsened)

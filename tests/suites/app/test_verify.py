@@ -63,6 +63,7 @@ async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file()
     assert not await asyncio.to_thread(Path(path).exists)
 
 
+@pytest.mark.thorough
 async def test_failure_timeout_and_missing_command_are_distinguished() -> None:
     logs = ApplicationLogs()
     assert await run_command("sh -c 'echo lost; exit 3'", logs) == VerifyAttempt("exit code 3", ("lost",))
@@ -111,7 +112,7 @@ def test_nothing_is_injected_if_the_data_is_invalid_at_the_start(tmp_path: Path,
     assert not count_faults(verify.session)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, monkeypatch) -> None:
     verify = FakeVerify(monkeypatch, lambda session: count_faults(session) >= 2)
     trials = verify.play(tmp_path, "store-kill", "pd-leader-kill", "pd-leader-transfer")
@@ -153,7 +154,7 @@ def test_locks_may_expire_during_the_grace_period(tmp_path: Path, monkeypatch, l
     assert trial.data.summarize().endswith("exit code 1: transfer 7 was booked twice")
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("usual_s", "status", "code"), [(1, "failed", ExitCode.CHECK_FAILED), (40, "inconclusive", ExitCode.NOT_RUN)]
 )
@@ -166,7 +167,7 @@ def test_a_timeout_is_not_blamed_if_the_command_was_already_slow(tmp_path, monke
     assert trial.data.shows_damage is False
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("second", "verdict", "status"),
     [(DAMAGE, "verify failed", "failed"), (TIMEOUT, "not judged", "inconclusive")],
@@ -226,7 +227,7 @@ async def inject_manually(verify: FakeVerify, *, pauses_s: list[float]) -> View:
         return session.view()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fault(monkeypatch) -> None:
     verify = FakeVerify(monkeypatch, is_damaged=lambda session: count_faults(session) >= 2)
 
@@ -245,7 +246,7 @@ def test_the_dashboard_verifies_after_each_recovery_and_the_summary_names_the_fa
     assert "booked twice" not in card
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_new_fault_cancels_a_running_verification(monkeypatch) -> None:
     """Verification starts 10s after a recovery and takes 20s, so it is still running after a 20s pause."""
     verify = FakeVerify(monkeypatch, is_damaged=lambda _: False, seconds=20)

@@ -62,7 +62,7 @@ def run_during(monkeypatch, capsys):
     return run_command
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
     result = run_during("tikv1", delay_s=110)  # Measurements come in 120s parts, so this outage spans two.
     assert result["result"] == "PASS", result["explanation"]
@@ -73,7 +73,7 @@ def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
     assert stall["seconds"] == result["impact"]["outage_s"]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("servers", "options", "checks"),
     [
@@ -112,7 +112,7 @@ def test_kill_switch_ends_the_test_and_its_data_check(run_during) -> None:
     assert result["during"]["exit_code"] is None
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_no_argument_is_stored(tmp_path: Path, monkeypatch, capsys) -> None:
     """The command really runs, and nothing marks its argument as a secret."""
     monkeypatch.setattr(cluster, "run_async", run_interruptibly)

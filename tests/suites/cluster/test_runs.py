@@ -94,6 +94,7 @@ def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
     assert run_in_virtual_time(list_stores_without_keys()) == ()
 
 
+@pytest.mark.longest
 def test_slow_elections_fail_and_are_named() -> None:
     report = run_test("store-kill", raft=SLOW_ELECTIONS)
 
@@ -104,6 +105,7 @@ def test_slow_elections_fail_and_are_named() -> None:
     assert "experiment tune" in result.decisive.next_step
 
 
+@pytest.mark.longest
 def test_rto_decides_and_the_worst_run_counts() -> None:
     """No election finishes within 5s, so both runs fail."""
     report = run_test("store-pause", rto_s=5, repeats=2)
@@ -126,6 +128,7 @@ def test_lost_write_fails_although_service_returns() -> None:
     assert result.measurement.recovery_s < 30
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("rto_s", "verdict"), [(30, "PASS"), (2, "FAIL")])
 def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> None:
     """RawKV needs no timestamps, so only the console's TSO probe notices the PD election, which takes over 2s."""
@@ -135,6 +138,7 @@ def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> N
     assert "transactions" in result.explanation.lower()
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize("is_replaced", [True, False])
 def test_fault_is_held_until_the_pd_leader_is_replaced(monkeypatch, is_replaced) -> None:
     """A real PD leader kept its lease and served timestamps for 25s with a hung disk. A small delay imitates that."""
@@ -185,6 +189,7 @@ def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
     assert "none" not in impact_figures, "an unfinished measurement must not claim that there was no impact"
 
 
+@pytest.mark.longest
 def test_outage_on_rejoin_fails() -> None:
     def pause_all_stores(step, lab, task) -> None:
         if step == "reverting":
@@ -198,6 +203,7 @@ def test_outage_on_rejoin_fails() -> None:
     assert result.measurement.rejoin_outage.at_least_s >= 59  # the 60s pause, sampled once per second
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("misses", "verdict", "repeats"), [(1, "PASS", 1), (9, "INCONCLUSIVE", 2)])
 def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch, misses, verdict, repeats) -> None:
     """The first `misses` data checks report that the fault affected none of their keys. There are 3 attempts."""
@@ -214,6 +220,7 @@ def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch,
     assert len(result.repeated_for) == repeats
 
 
+@pytest.mark.longest
 @pytest.mark.parametrize(("code", "verdict"), [(RefusalCode.QUORUM, "PASS"), (RefusalCode.READ_ONLY, "INCONCLUSIVE")])
 def test_only_a_transient_refusal_is_repeated(monkeypatch, code, verdict) -> None:
     """One late response can cause a quorum refusal, so the scenario is retried. Read-only mode is permanent."""
@@ -241,6 +248,7 @@ def test_nothing_is_injected_if_the_data_check_cannot_start(monkeypatch: pytest.
     assert "injected" not in steps
 
 
+@pytest.mark.longest
 def test_eviction_that_outlasts_the_test_is_reported() -> None:
     requests = []
 
@@ -256,6 +264,7 @@ def test_eviction_that_outlasts_the_test_is_reported() -> None:
     assert warning.startswith("PD is evicting the leaders of tikv2")
 
 
+@pytest.mark.longest
 def test_rolling_restart_evicts_leaders_and_has_no_outage() -> None:
     (result,) = run_test("rolling-restart").scenarios
     assert result.verdict == "PASS"
@@ -304,6 +313,7 @@ def test_unresponsive_host_stops_the_test_instead_of_being_skipped(monkeypatch: 
         run_test("store-partition")
 
 
+@pytest.mark.longest
 def test_repeats_stay_in_one_zone_and_must_all_run() -> None:
     injections = []
 

@@ -91,6 +91,7 @@ def build_run(random: Random) -> Run:
     return run
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seeds", [30, pytest.param(600, marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("worsen", [add_errors, add_outage, drop_reports, drop_fact, interrupt])
 def test_worse_run_never_becomes_a_pass(worsen, seeds) -> None:

@@ -64,6 +64,7 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
     return started
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("command", "program"),
     [
@@ -84,6 +85,7 @@ def test_first_lab_gets_config_and_its_refusal_aborts_command(
     assert REFUSAL in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "words",
     [["--set", "nonsense"], ["--set", "storage.data-dir=/x"], ["--repeat", "2"]],
@@ -127,7 +129,7 @@ def test_a_target_selects_the_settings_of_its_role(target: str, roles: list[str]
     assert tuner._list_target_roles(Step("kill", {}, "kill", target)) == roles
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("patched", "step"),
     [(tuner, "run_experiment"), (cost.PauseTrial, "prepare")],

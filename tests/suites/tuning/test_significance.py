@@ -59,7 +59,7 @@ def simulate_tuning(random: Random, speedup: float) -> tuple[TuningVerdict, int]
             return evaluation.verdict, len(baseline)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("speedup", "lowest", "highest"),
     [(1, 0.0, 0.05), (2, 0.8, 1.0), (3, 0.95, 1.0)],

@@ -38,7 +38,7 @@ def strip_border(text: str) -> str:
     return "\n".join(text.splitlines()[1:-1])
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("fault", "word", "mark", "marked_links"),
     [
@@ -51,7 +51,6 @@ def strip_border(text: str) -> str:
         ("kill", "down", "×", 4),
     ],
 )
-@pytest.mark.sampled(every=3)
 async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word, mark, marked_links) -> None:
     view = await play_to_end(f"{fault} tikv1", 25)
     for size in ((80, 24), (120, 40), (160, 48)):
@@ -230,6 +229,7 @@ async def test_tidb_is_drawn_above_clients() -> None:
     assert "clients" in rows[top + 3]
 
 
+@pytest.mark.thorough
 async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
     async with open_app(view=fakes.build_view()) as ui:
         await ui.press("j")
@@ -269,6 +269,7 @@ async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) 
         assert ui.overlay.target == "tikv2"
 
 
+@pytest.mark.thorough
 async def test_selection_pointer_and_hint_remain_with_stale_source() -> None:
     view = fakes.build_view()
     sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}
@@ -279,6 +280,7 @@ async def test_selection_pointer_and_hint_remain_with_stale_source() -> None:
         assert re.search(r"▸ tikv1 · \S+ stale 9s", text)
 
 
+@pytest.mark.thorough
 async def test_a_demo_highlights_no_box_until_the_presenter_selects_one() -> None:
     async with open_app(view=replace(fakes.build_demo(), is_presented=True)) as ui:
         assert "▸tikv" not in ui.read_text("#topology")

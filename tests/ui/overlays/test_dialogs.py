@@ -17,7 +17,6 @@ from console.ui.overlays.preview import DURATION_PARAM, PreviewForm, choose_step
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.details import DetailsScreen
 from console.util.structs import replace
-from tests.support.marks import parametrize_first_quick
 from tests.ui import fakes
 from tests.ui.driving import open_app
 from tests.ui.fake_session import FakeSession
@@ -93,6 +92,7 @@ def test_store_is_a_target_by_role_whatever_its_name() -> None:
     assert not can_inject(view, kill, "kv-a"), "the original cluster has no such server"
 
 
+@pytest.mark.thorough
 async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
     async with open_app() as ui:
         await ui.press("f", "enter", "escape")
@@ -104,6 +104,7 @@ async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
         assert not ui.session.list_calls("inject")
 
 
+@pytest.mark.thorough
 async def test_footer_shows_dialog_keys() -> None:
     async with open_app() as ui:
         await ui.press("f")
@@ -116,6 +117,7 @@ async def test_footer_shows_dialog_keys() -> None:
         assert "f inject" in ui.read_text("Footer")
 
 
+@pytest.mark.thorough
 async def test_a_refusal_is_shown_and_enter_injects_nothing() -> None:
     async with open_app(FakeSession(refusal=QUORUM_REFUSAL)) as ui:
         await ui.press("f", "enter")
@@ -127,6 +129,7 @@ async def test_a_refusal_is_shown_and_enter_injects_nothing() -> None:
         assert "majority" in ui.notice
 
 
+@pytest.mark.thorough
 async def test_refused_injection_keeps_form_open() -> None:
     async with open_app(FakeSession(inject_refusal=QUORUM_REFUSAL)) as ui:
         await ui.press("f", "enter", "enter")
@@ -188,7 +191,8 @@ async def test_inapplicable_fault_type_opens_target_picker() -> None:
         assert "ycsb" in ui.read_text("TargetPicker Sheet")
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     "opener", [("f",), ("f", "enter"), ("colon",), ("slash",)], ids=["picker", "preview", "command", "filter"]
 )
 async def test_dialog_blocks_dashboard_keys(opener: tuple[str, ...]) -> None:
@@ -206,6 +210,7 @@ async def test_dialog_blocks_dashboard_keys(opener: tuple[str, ...]) -> None:
 # the command line
 
 
+@pytest.mark.thorough
 async def test_keys_typed_right_after_colon_reach_prompt() -> None:
     from textual import events
 
@@ -252,7 +257,8 @@ async def test_completion_tab_history_and_choice() -> None:
         assert ui.overlay.target == "tikv0"
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("line", "call"),
     [
         ("load", ("toggle_load", ())),
@@ -272,7 +278,8 @@ async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[o
         assert call in ui.session.calls
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("line", "message"),
     [
         ("frobnicate", "unknown command frobnicate"),
@@ -430,6 +437,7 @@ async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
         assert ui.session.list_calls("inject") == [("kill", "tikv1", {}, None)]
 
 
+@pytest.mark.thorough
 async def test_the_form_closes_as_soon_as_the_injection_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     async with open_app() as ui:
         monkeypatch.setattr(ui.app.operator, "inject", lambda request: None)  # The request never completes.

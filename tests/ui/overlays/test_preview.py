@@ -34,6 +34,7 @@ async def collect_previews() -> dict[tuple[str, str], Preview]:
     return previews
 
 
+@pytest.mark.longest
 async def test_every_preview_fits_80x24() -> None:
     previews = await asyncio.to_thread(lambda: run_in_virtual_time(collect_previews()))
     # Check that the previews have real content. 10–20s is TiKV's default election timeout.

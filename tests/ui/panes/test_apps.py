@@ -56,6 +56,7 @@ async def show_later(ui: Driver, view: View) -> None:
     await ui.show(replace(view, now=ui.app.view.now + 10))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 async def test_each_app_has_a_row_worst_first(size: tuple[int, int]) -> None:
     view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 276 else SERVED}))
@@ -123,6 +124,7 @@ async def test_full_screen_and_filter() -> None:
         assert "no app matches the filter" in read_words(ui)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 async def test_names_are_text_and_keep_the_columns_aligned(size: tuple[int, int]) -> None:
     view = build_apps(*LONG_NAMES, CJK_NAME, "[b]x\x1b[2J")
@@ -150,12 +152,14 @@ def test_sparkline_tells_unmeasured_idle_and_unserved_time_apart() -> None:
     assert make_plain(sparkline) == "..............#._xx_"
 
 
+@pytest.mark.thorough
 async def test_apps_that_are_no_longer_measured_show_the_reason_and_no_rates() -> None:
     async with open_app(view=build_summary_disabled(), size=(100, 30)) as ui:
         assert "not measured: the statement summary is disabled (tidb_enable_stmt_summary)" in read_words(ui)
         assert re.search(r"billing not measured [▅▆]+·+ shop not measured [▅▆]+·+ ", read_words(ui))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 async def test_missing_password_is_shown_and_enter_opens_the_whole_reason(size: tuple[int, int]) -> None:
     async with open_app(view=build_without_login(NO_PASSWORD), size=size) as ui:
@@ -178,6 +182,7 @@ def test_reasons() -> None:
     assert explain_unmeasured(replace(stopped, cluster=no_endpoint)) == app_readings.ENDPOINT_FAILING
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 async def test_a_running_test_is_the_reason(size: tuple[int, int]) -> None:
     view = build_polled(lambda t: count_round(t, "ab") if t < 280 else None)
@@ -185,6 +190,7 @@ async def test_a_running_test_is_the_reason(size: tuple[int, int]) -> None:
         assert read_words(ui) == "6 Apps not measured: a test is running"
 
 
+@pytest.mark.thorough
 async def test_demo_shows_no_real_name() -> None:
     view = build_apps("billing", "catalog", down=["catalog"])
     masked = SqlAliases().mask_cluster(view.cluster)
@@ -201,6 +207,7 @@ def test_demo_has_the_pane_only_if_it_has_something_to_report() -> None:
     assert forms == [AppsForm.ABSENT, AppsForm.LINE, AppsForm.LINE]
 
 
+@pytest.mark.thorough
 async def test_calm_rates_are_redrawn_once_per_period_but_a_failure_immediately() -> None:
     def build_view(t: float, counts: AppCounts) -> View:
         view = build_polled(lambda at: AppRound(ROUND_S, {"a": SERVED, "b": counts if at > 290 else SERVED}))
@@ -220,6 +227,7 @@ async def test_map_does_not_cut_the_duration_of_an_outage() -> None:
         assert re.search(r"clients: .*(down for 24s|down) +│", ui.read_text("#topology"))
 
 
+@pytest.mark.thorough
 async def test_help_lists_the_pane_key() -> None:
     async with open_app(view=build_apps("shop"), size=(160, 60)) as ui:
         await ui.press("question_mark", "tab")
@@ -248,6 +256,7 @@ async def test_pane_follows_the_number_of_apps_and_needs_tidb() -> None:
         assert "no SQL apps" in ui.notice
 
 
+@pytest.mark.thorough
 async def test_long_outage_is_shown_in_full() -> None:
     view = build_polled(lambda t: AppRound(ROUND_S, {"billing": SERVED, "catalog": FAILED if t > 177 else SERVED}))
     async with open_app(view=view, size=(80, 24)) as ui:

@@ -8,7 +8,7 @@ from tests.ui.driving import open_app
 from tests.ui.playing import play
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("fault", [("kill tikv1", 25, "revert", 15), ("kill pd2", 40)])
 async def test_stopping_and_starting_the_workload_keeps_the_past(fault: tuple[str | int, ...]) -> None:
     views = await asyncio.to_thread(play, "load on", 15, *fault, "load off", 20, "load on", 10, tidb=2, zones=3)

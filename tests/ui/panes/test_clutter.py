@@ -81,7 +81,7 @@ def test_a_zone_kill_has_one_hypothesis_with_all_evidence() -> None:
     assert all(set(each.supporting) <= set(shown.supporting) for each in diagnosis.hypotheses)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_an_outage_leads_over_a_slowdown_and_does_not_call_clients_unaffected() -> None:
     views = play("latency tikv1", 15, "kill pd2", 6, "revert", 15)
     assert find_open_diagnosis(views[-22]).component == "tikv1"

@@ -242,7 +242,7 @@ async def test_replay_hides_secret_fault_until_revert() -> None:
     assert after.injections[0].kind == revealed.active[0].kind != "hidden"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_rolling_restart_is_one_fault_live_and_in_replay() -> None:
     views, record = await asyncio.to_thread(play_and_record, "rolling-restart all", 200)
     replayed = await replay(record, [view.now for view in views])
@@ -269,7 +269,7 @@ async def test_crash_loop_shows_kill_count_and_fault_mark() -> None:
     assert first_mark == "fault"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_overloaded_console_needs_platform_evidence_of_failure() -> None:
     partitioned = [overload_host(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
     assert partitioned[-1].level is Level.BLIND
@@ -280,7 +280,7 @@ async def test_overloaded_console_needs_platform_evidence_of_failure() -> None:
     assert overload_host(killed[-1]).level is not Level.BLIND
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_external_incident_is_listed_without_detection_time() -> None:
     _, record = await asyncio.to_thread(play_and_record, "kill tikv0", 5, "pause pd0", 5, "revert", 40)
 
@@ -355,7 +355,7 @@ def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> Non
         check_times(replace(view, fault_records=(shifted,)))
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(("seed", "gap_s"), [(18, 24), (20, 26)])
 def test_a_later_fault_does_not_take_over_the_incident_of_another_store(seed: int, gap_s: int) -> None:
     """With these seeds, the kill's incident includes a symptom on tikv4, the target of the second fault."""
@@ -366,7 +366,7 @@ def test_a_later_fault_does_not_take_over_the_incident_of_another_store(seed: in
     assert "Clients stalled for" in view.verdicts[kill.incident].narrative
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None:
     views = play("isolate-clients tikv0", 18, "revert", 8, "crash-loop tikv1", 20, seed=5)
     first, second = views[-1].fault_records

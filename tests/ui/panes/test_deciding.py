@@ -1,5 +1,7 @@
 """Test that conflicting hypotheses show their deciding test, and that `enter` runs it."""
 
+import pytest
+
 from console.model.incidents.diagnosis import Ambiguity
 from console.model.view import View
 from console.util.structs import replace
@@ -21,6 +23,7 @@ def build_contradicting_view() -> View:
     return replace(view, diagnosis=replace(view.diagnosis, diagnosis=found))
 
 
+@pytest.mark.thorough
 async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
     async with open_app(size=(120, 40), view=build_contradicting_view()) as ui:
         await ui.press("5", "z")  # Zoom the diagnosis pane.
@@ -33,6 +36,7 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
         assert "tikv1 is paused" in ui.notice  # the fake session's test result
 
 
+@pytest.mark.thorough
 async def test_decide_command_works_from_anywhere() -> None:
     async with open_app(size=(80, 24), view=build_contradicting_view()) as ui:
         await ui.run_command("decide")

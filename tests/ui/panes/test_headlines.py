@@ -74,6 +74,7 @@ async def test_no_headline_is_cut(size: tuple[int, int], chapter: Chapter | None
             assert chapter is None or "Watch it." in " ".join(ui.screen_text.split())
 
 
+@pytest.mark.thorough
 async def test_totals_name_their_subject_beside_the_apps() -> None:
     apps = {"orders": build_stalls(Source.SQL_APP, 12), "catalog": build_stalls(Source.SQL_APP, 11)}
     async with open_app(view=build_outage(replace(build_stalls(Source.TIDB, 11), apps=apps)), size=(100, 30)) as ui:

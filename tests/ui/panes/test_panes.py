@@ -80,6 +80,7 @@ async def test_row_order_is_independent_of_response_order() -> None:
     assert names == sorted(names, key=lambda n: int(n[4:]))  # tikv2 before tikv10
 
 
+@pytest.mark.thorough
 async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
     async with open_app(view=fakes.build_crowded(30)) as ui:
         pane = ui.app.current.query_one("#topology")
@@ -91,6 +92,7 @@ async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
         assert pane.cursor == before  # type: ignore[attr-defined]
 
 
+@pytest.mark.thorough
 async def test_stale_source_shows_age_and_error_and_is_dimmed() -> None:
     async with open_app(view=fakes.build_blind()) as ui:
         await ui.press("v")
@@ -129,6 +131,7 @@ async def test_the_chart_title_has_one_current_latency() -> None:
         assert len(re.findall(r"\dms", title)) == title.count("mean latency") == 1
 
 
+@pytest.mark.thorough
 async def test_no_requests_during_fault_shows_zero_rate() -> None:
     """With only the stores' counters, no requests mean an outage during a fault, and an idle cluster otherwise."""
 
@@ -150,6 +153,7 @@ async def test_faults_show_the_time_left_and_earlier_results() -> None:
     assert "kill tikv1  detected in 0.3s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 
+@pytest.mark.thorough
 async def test_failed_revert_shows_no_countdown() -> None:
     text = await read_pane(fakes.build_stuck(), "#faults")
     assert "REVERT FAILED" in text
@@ -157,6 +161,7 @@ async def test_failed_revert_shows_no_countdown() -> None:
     assert "left" not in text
 
 
+@pytest.mark.thorough
 async def test_timer_has_a_lane_for_every_signal() -> None:
     text = await read_pane(fakes.build_detected(), "#timer", (160, 48))
     for signal, delay in (("docker", "0.3s"), ("probe", "0.6s"), ("clients", "2.1s"), ("PD noticed", "not yet")):
@@ -164,6 +169,7 @@ async def test_timer_has_a_lane_for_every_signal() -> None:
     assert "PD has not noticed" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(120, 40), (160, 48)])
 async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
@@ -175,6 +181,7 @@ async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, i
     assert "PD status still Up" in text
 
 
+@pytest.mark.thorough
 async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     running = fakes.build_detected().latest_record
     assert running is not None
@@ -269,6 +276,7 @@ async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
     assert "withdrawn: false alarm" in await read_pane(replace(view, incidents=false_alarms), "#diagnosis")
 
 
+@pytest.mark.thorough
 async def test_failure_is_one_clear_line() -> None:
     view = replace(
         fakes.build_diagnosed(),
@@ -358,6 +366,7 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(run: DiagnosisRun
         assert ui.notice == "no commands to copy"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("is_over", "is_listed"), [(False, True), (True, False)])
 async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool, is_listed: bool) -> None:
     view = fakes.build_explained()
@@ -382,6 +391,7 @@ def test_wide_pane_shows_the_impact_of_the_other_incident(columns: int, shows_im
     assert ("Clients" in text) == shows_impact
 
 
+@pytest.mark.thorough
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     """The LLM diagnoses a kill, and the rules an OOM kill. The test comes from the LLM's own OOM hypothesis."""
     view = fakes.build_contradicting()
@@ -430,11 +440,13 @@ def test_no_contradiction_if_the_newest_rule_diagnosis_agrees() -> None:
     assert find_contradiction(replace(view, earlier=(agreeing_run, *view.earlier))) is None  # newest first
 
 
+@pytest.mark.thorough
 async def test_the_strip_shows_the_newest_events_last() -> None:
     text = await read_pane(fakes.build_detected(), "#strip")
     assert "ops/s fell from 9,800 to 6,100" in text.splitlines()[-2]  # the row above the border
 
 
+@pytest.mark.thorough
 async def test_collapsed_panes_show_summaries() -> None:
     async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as ui:
         await ui.press("5")
@@ -445,6 +457,7 @@ async def test_collapsed_panes_show_summaries() -> None:
         assert "detected in 0.3s" in text
 
 
+@pytest.mark.thorough
 async def test_filter_matches_names_and_states_but_not_metrics() -> None:
     """Every store has 12 leaders, which neither "12" nor "leader" may match. "!" excludes rows."""
     async with open_app(view=fakes.build_crowded(20)) as ui:
@@ -518,6 +531,7 @@ def test_events_are_found_by_source_and_by_component(query: str, matches: list[s
     assert [event.text for event in filter_events(events, query)] == matches
 
 
+@pytest.mark.thorough
 async def test_a_new_fault_clears_the_old_diagnosis() -> None:
     view = fakes.build_ended()
     records = (
@@ -540,6 +554,7 @@ async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
     assert "the cluster is recovering" in text
 
 
+@pytest.mark.thorough
 async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
     view = fakes.build_explained()
     over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause has cleared.", is_over=True)
@@ -557,6 +572,7 @@ def test_client_impact_is_shown_only_under_its_cause() -> None:
     assert "is reported under another incident" in view.verdicts[pd_kill.incident].narrative
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_every_size_shows_cause_impact_and_action(size: tuple[int, int]) -> None:
     text = await read_pane(fakes.build_explained(), "#diagnosis", size)
@@ -578,6 +594,7 @@ async def test_errors_are_shown_with_their_time_window() -> None:
     assert "errors in the last 10s: refused or reset" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_first_screen_says_why_the_simulator_is_used(size: tuple[int, int]) -> None:
     view = replace(fakes.build_view(), why_simulated="no Docker engine found")
@@ -596,6 +613,7 @@ def test_every_server_fits_with_its_role(height: int, last_row: str) -> None:
     assert get_plain_text(lines[-1]).split() == f"{last_row} disk 5% latency 1.0ms".split()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_faults_pane_lists_another_users_fault(size: tuple[int, int]) -> None:
     view = fakes.build_view()
@@ -608,6 +626,7 @@ async def test_faults_pane_lists_another_users_fault(size: tuple[int, int]) -> N
         assert "FAULT ACTIVE" in ui.read_text("Header")
 
 
+@pytest.mark.thorough
 async def test_faults_pane_claims_nothing_about_unread_markers() -> None:
     async with open_app(view=fakes.build_view(foreign_faults_doubt="PD has not responded")) as ui:
         assert "No faults from this console" in ui.read_text("Faults")

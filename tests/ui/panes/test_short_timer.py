@@ -9,6 +9,7 @@ from tests.ui import fakes
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("detection_s", "stall_s", "app"),
     [(0.3, 14, ""), (12.3, 140, ""), (12.3, 14, "billing_api"), (123.4, 1400, "billing_api")],

@@ -101,7 +101,7 @@ def test_blocked_transactions_mention_rawkv_only_if_it_was_served() -> None:
     assert "RawKV" not in header
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_an_outage_in_the_store_counters_is_not_called_no_load() -> None:
     record = await asyncio.to_thread(read_record, RECORDS / "tikv_bare_processes.jsonl.gz")
     (view,) = await replay(record, (135,))  # The stores serve no requests at 135s.

@@ -11,7 +11,7 @@ from console.ui.panes.faults import list_shown_injections
 from tests.ui.playing import play
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("kind", "zone", "blind", "summary"),
     [
@@ -22,7 +22,6 @@ from tests.ui.playing import play
         ("latency", "b", False, None),  # A slow zone is still up, so its summary is not checked.
     ],
 )
-@pytest.mark.sampled(every=3)
 def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool, summary: str | None) -> None:
     views = play(f"{kind} zone:{zone}", 30, "revert", 30, stores=6, zones=3, blind=blind)
     during, after = views[-31], views[-1]  # There is one view per second, so -31 is just before the revert.
@@ -41,9 +40,8 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool, summary: 
     assert after.diagnosis.score.describe_outcome() == f"{kind} on zone:{zone}, as diagnosed"
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("zone", "abc")  # one of them holds the PD leader
-@pytest.mark.sampled(every=3)
 def test_zone_partition_is_diagnosed_despite_a_pd_failover(zone: str) -> None:
     """From 10s after the injection, the diagnosis never changes."""
     views = play(f"partition zone:{zone}", 45, stores=6, zones=3)

@@ -30,7 +30,7 @@ from tests.ui.playing import play
 STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
     note, _, *rows = (" ".join(row.split()) for row in format_session(view).splitlines())
@@ -171,7 +171,7 @@ def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> Non
     assert hide_private(text) == shown
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_tuning_demo_keeps_its_verdict_and_labels_after_it_ends() -> None:
     """The tuning demo kills tikv1 before and after it shortens the election timeout, each time under a check."""
     result = ClosingCard(play_demo(find_script("tuning"), seed=1).session.view()).build_result()

@@ -17,6 +17,7 @@ from tests.ui.driving import open_app
 from tests.ui.fake_session import FakeSession
 
 
+@pytest.mark.thorough
 async def test_a_check_starts_only_after_its_preview() -> None:
     async with open_app(size=(80, 24)) as ui:
         await ui.press("C")
@@ -27,6 +28,7 @@ async def test_a_check_starts_only_after_its_preview() -> None:
         assert ui.session.list_calls("start check") == [(CheckRequest(),)]
 
 
+@pytest.mark.thorough
 async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
     async with open_app(FakeSession(refusal=Refusal("CHECK", "a TiDB has registered")), size=(80, 24)) as ui:
         await ui.press("C", "enter")
@@ -34,6 +36,7 @@ async def test_a_refused_check_says_why_and_cannot_be_started() -> None:
         assert not ui.session.list_calls("start check")
 
 
+@pytest.mark.thorough
 async def test_a_wide_bar_has_the_longest_write_gap() -> None:
     async with open_app(size=(120, 40), view=fakes.build_checking()) as ui:
         await ui.press("C")
@@ -54,6 +57,7 @@ async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
         assert ui.is_screen(Dashboard)
 
 
+@pytest.mark.thorough
 async def test_violation_details_open_consistency_screen() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking(is_violated=True)) as ui:
         ui.app.show_details("data")

@@ -37,6 +37,7 @@ async def test_moving_the_cursor_cancels_the_confirmation() -> None:
         assert ui.session.list_calls("run_experiment") == [("domain-n-2",)]
 
 
+@pytest.mark.thorough
 async def test_read_only_cannot_run_experiment() -> None:
     async with open_app(size=(120, 40), view=fakes.build_read_only()) as ui:
         await ui.press("e", "enter", "enter")
@@ -44,6 +45,7 @@ async def test_read_only_cannot_run_experiment() -> None:
         assert "READ-ONLY" in ui.notice
 
 
+@pytest.mark.thorough
 async def test_ended_run_shows_its_result() -> None:
     """The sample run of domain-n-1 kept 96% of its throughput, but took 130s to recover."""
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as ui:
@@ -68,6 +70,7 @@ async def test_the_filter_and_the_kill_switch_work_here() -> None:
         assert ui.session.list_calls("revert_all")
 
 
+@pytest.mark.thorough
 async def test_leaving_the_screen_cancels_the_confirmation() -> None:
     """A leftover "enter again" notice would mislead, because enter does something else on the dashboard."""
     async with open_app(size=(120, 40)) as ui:
@@ -78,6 +81,7 @@ async def test_leaving_the_screen_cancels_the_confirmation() -> None:
         assert "enter again" not in ui.notice
 
 
+@pytest.mark.thorough
 async def test_cursor_stays_visible_after_filter() -> None:
     async with open_app(size=(80, 12)) as ui:
         await ui.press("e", "slash", *"n-2", "enter", "escape")  # Apply a filter, then clear it.

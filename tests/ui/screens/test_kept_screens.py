@@ -27,6 +27,7 @@ async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
         assert not ui.app.screen.query("#audit")
 
 
+@pytest.mark.thorough
 async def test_bracket_keys_change_kpi_window() -> None:
     """The window starts at 7 days, and steps through 1, 7, 30 and 90 without wrapping around."""
     async with open_app() as ui:

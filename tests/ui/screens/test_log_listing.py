@@ -96,6 +96,7 @@ async def test_mouse_selects_partial_lines() -> None:
         assert LONG_LINE.startswith(text), "no break where the row was wrapped"
 
 
+@pytest.mark.thorough
 async def test_selected_cells_are_highlighted() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter")
@@ -125,6 +126,7 @@ async def test_escape_clears_selection_before_leaving_screen() -> None:
         assert isinstance(ui.app.screen, Dashboard)
 
 
+@pytest.mark.thorough
 async def test_without_selection_c_shows_hint_and_ctrl_c_quits() -> None:
     async with open_app(LoggingSession()) as ui:
         await ui.press("enter", "c")
@@ -144,6 +146,7 @@ async def test_ctrl_c_does_not_quit_if_quit_is_rebound() -> None:
         assert ui.app.shutdown.begun
 
 
+@pytest.mark.thorough
 async def test_timeline_selection_survives_events_but_not_filter_change() -> None:
     view = fakes.build_detected()
     async with open_app(view=view) as ui:

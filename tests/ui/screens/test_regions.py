@@ -75,6 +75,7 @@ async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
         assert ui.session.list_calls("play_pause")
 
 
+@pytest.mark.thorough
 async def test_an_old_list_shows_its_age() -> None:
     view = fakes.build_electing()
     async with open_app(view=replace(view, now=view.now + 40)) as ui:
@@ -129,6 +130,7 @@ def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
         assert command.verb == "ask"
 
 
+@pytest.mark.thorough
 async def test_regions_screen_shows_fault_and_x_reverts_it() -> None:
     view = fakes.build_detected()
     (kill,) = view.injections

@@ -47,6 +47,7 @@ async def test_seek_and_speed_by_number() -> None:
             assert call in ui.session.calls
 
 
+@pytest.mark.thorough
 async def test_the_transport_bar_shows_position_speed_and_marks() -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         bar = ui.read_text("Bars")
@@ -55,6 +56,7 @@ async def test_the_transport_bar_shows_position_speed_and_marks() -> None:
         assert "REPLAY" in ui.read_text("Header")
 
 
+@pytest.mark.thorough
 async def test_replay_refuses_injection() -> None:
     async with open_app(view=fakes.build_replay()) as ui:
         await ui.press("f")
@@ -93,6 +95,7 @@ async def test_unavailable_command_is_named_in_the_notice() -> None:
         assert not ui.session.calls
 
 
+@pytest.mark.thorough
 async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
         assert "4/7 Detection" in ui.read_text("Bars")
@@ -101,6 +104,7 @@ async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
         assert len(ui.session.list_calls("next_chapter")) == 2
 
 
+@pytest.mark.thorough
 async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> None:
     """A presentation clicker sends pagedown or right for forward, and pageup or left for back."""
     async with open_app(view=fakes.build_demo()) as ui:
@@ -125,6 +129,7 @@ async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
             assert not ui.session.list_calls("next_chapter")
 
 
+@pytest.mark.thorough
 async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
     async with open_app(view=fakes.build_demo()) as ui:
         # The session has reached its last chapter, but the UI has not drawn it yet.
@@ -177,12 +182,14 @@ async def test_abort_demo_command_needs_no_confirmation() -> None:
         assert ui.session.list_calls("abort_demo")
 
 
+@pytest.mark.thorough
 async def test_the_keys_of_a_demo_are_shown_on_80_columns() -> None:
     async with open_app(view=fakes.build_demo(), size=(80, 24)) as ui:
         for key in ("space next", "backspace previous", "esc end", "f inject", "? help"):
             assert key in ui.read_text("Footer")
 
 
+@pytest.mark.thorough
 async def test_replay_and_demo_keys_are_ignored_in_live_session() -> None:
     async with open_app() as ui:
         await ui.press("space", "left_square_bracket", "shift+left", "home")

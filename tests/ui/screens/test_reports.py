@@ -12,6 +12,7 @@ from tests.ui.driving import open_app
 from tests.ui.fake_session import FakeSession
 
 
+@pytest.mark.thorough
 async def test_report_follows_cursor() -> None:
     async with open_app(size=(120, 40)) as ui:
         await ui.press("R")
@@ -55,6 +56,7 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
         assert not ui.app.screen.query("#reports")
 
 
+@pytest.mark.thorough
 async def test_enter_focuses_report_and_esc_returns_to_list() -> None:
     async with open_app(size=(80, 24)) as ui:
         await ui.press("R")

@@ -47,6 +47,7 @@ async def test_details_show_each_signal_and_the_log() -> None:
         assert isinstance(ui.app.screen, Dashboard)
 
 
+@pytest.mark.thorough
 async def test_details_of_a_pd_member_show_every_endpoint() -> None:
     async with open_app() as ui:
         await ui.press("g", "enter")  # The first row is pd0, the leader in term 7.
@@ -83,6 +84,7 @@ async def test_log_can_be_paused_filtered_and_reloaded() -> None:
         assert "following" in ui.read_text("#log")
 
 
+@pytest.mark.thorough
 async def test_engine_error_is_shown_in_log_pane() -> None:
     class UnreachableEngineSession(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:
@@ -95,6 +97,7 @@ async def test_engine_error_is_shown_in_log_pane() -> None:
         assert "the Docker engine does not answer" in ui.read_text("#log")
 
 
+@pytest.mark.thorough
 async def test_d_diagnoses_selected_incident() -> None:
     async with open_app(view=fakes.build_detected(), size=(120, 40)) as ui:
         await ui.press("i", "d", "down", "d")
@@ -212,6 +215,7 @@ async def test_updates_reach_active_screen_and_resumed_dashboard() -> None:
         assert "down" in ui.read_text("#topology")
 
 
+@pytest.mark.thorough
 async def test_help_opens_and_closes_with_the_same_key() -> None:
     async with open_app() as ui:
         await ui.press("question_mark")
@@ -230,6 +234,7 @@ async def test_every_screen_draws_before_anything_is_known() -> None:
             assert "no targets yet" in ui.notice  # the response to f (inject)
 
 
+@pytest.mark.thorough
 async def test_failed_connection_can_be_retried() -> None:
     from console.ui.app import ConsoleApp
     from tests.ui.driving import Driver
@@ -260,6 +265,7 @@ async def test_failed_connection_can_be_retried() -> None:
         assert len(attempts) == 2, "r reconnects only while disconnected"
 
 
+@pytest.mark.thorough
 async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> None:
     """A missing widget is an error while its screen is open, and is ignored once the screen has closed."""
     async with open_app(view=fakes.build_view()) as driver:
@@ -275,7 +281,7 @@ async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> N
         await screen.load_unless_closed(show_missing_widget)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_timer_and_diagnosis_show_the_same_fault_after_an_overlap() -> None:
     view = play("pause tikv0", 24, "latency tikv3", 24, "revert", 30, stores=6, zones=3)[-1]
     assert not any(record.running for record in view.fault_records)

@@ -6,6 +6,7 @@ from console.util.formatting import format_duration
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 async def test_each_service_shows_its_state() -> None:
     """In the fake session, Prometheus and Discord are up, Grafana returns 502, and PagerDuty is not configured."""
     async with open_app(size=(120, 40)) as ui:

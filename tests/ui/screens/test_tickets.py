@@ -51,6 +51,7 @@ async def test_a_note_asks_for_its_text() -> None:
         assert "kill on tikv2 (ab12cd34)" in ui.read_text("#findings")
 
 
+@pytest.mark.thorough
 async def test_incident_without_a_ticket_says_so() -> None:
     async with open_app(FakeSession(fakes.build_detected(), unavailable="no ticket database")) as ui:
         await ui.press("i", "a")

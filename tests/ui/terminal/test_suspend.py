@@ -29,7 +29,7 @@ def test_suspend_and_resume_work_under_parent_process() -> None:
         shell.read_until("tikv1")
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_suspend_without_a_shell_is_reported_and_the_console_continues() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv1")

@@ -52,7 +52,7 @@ class PyteTerminal:
         ]
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @settings(max_examples=150, deadline=None)
 @given(ROW_UPDATES)
 def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:

@@ -73,7 +73,7 @@ def test_long_input_method_commit_reaches_the_field(tmp_path: Path) -> None:
     assert f"note {(text,)}" in calls.read_text()
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize("quit_key", [b"\x11", b"\x03"], ids=["ctrl+q", "ctrl+c"])
 def test_quit_key_works_behind_any_backlog(quit_key: bytes) -> None:
     with Terminal() as terminal:

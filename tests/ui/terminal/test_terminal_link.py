@@ -23,7 +23,7 @@ def test_backlog_defers_frames() -> None:
     assert link.redraw_due is True
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_stalled_terminal_catches_up_to_latest_frame() -> None:
     """Keys still work while output is blocked, as with a paused tmux or a stalled connection."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:

@@ -86,7 +86,7 @@ class MarkingTerminal(Terminal):
     program = ("-m", "tests.ui.terminal.marking_app")
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("seed", "line_end", "state"), [(1, "\r", "healthy"), (2, "\n", "detected"), (3, "\r\n", "diagnosed")]
 )

@@ -37,7 +37,7 @@ def count_processes(group: Path) -> int:
     return len((group / "cgroup.procs").read_text().split())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     "script", ["echo 0 >{procs}", 'setsid sh -c "echo 0 >{procs}" >/dev/null 2>&1 & wait'], ids=["check", "descendant"]
 )

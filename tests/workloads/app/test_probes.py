@@ -131,6 +131,7 @@ async def test_a_probe_follows_no_redirect_and_uses_no_proxy(monkeypatch: pytest
     assert not elsewhere.asked
 
 
+@pytest.mark.thorough
 async def test_a_check_passes_by_its_exit_code() -> None:
     with_environment = await probe_once(
         check="""sh -c 'test "$(printenv PD_ENDPOINTS PROBE_ID | xargs)" = "pd:1,pd:2 42"'"""

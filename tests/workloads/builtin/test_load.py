@@ -275,7 +275,7 @@ def test_invalid_load_request_is_rejected(text: str) -> None:
         parse_load_request(text)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_demo_suggests_raw_setting_in_config_file(run_scenario: RunScenario) -> None:
     """`demo` has no --raw option, so its refusals must not suggest one."""
 

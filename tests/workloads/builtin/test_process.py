@@ -43,6 +43,7 @@ def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
     return subprocess.Popen([*command, *engine_option], cwd=ROOT, stdout=subprocess.PIPE, text=True)
 
 
+@pytest.mark.longest
 def test_command_prints_intervals_and_removes_its_keys(server: SimServer) -> None:
     with start_command(server, "--for", "2", "--json") as command:
         report = json.loads(command.communicate(timeout=2 * TIMEOUT_S)[0])
@@ -95,6 +96,7 @@ async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
     assert list_journal(tmp_path) == []
 
 
+@pytest.mark.longest
 async def test_client_faults_are_available_while_workload_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     def is_offered() -> bool:
         return any(each.fault.kind == "client-paused" and each.availability.ok for each in session.view().faults)

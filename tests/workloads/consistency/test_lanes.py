@@ -9,7 +9,7 @@ from console.model.consistency import FAILED_CELL, CheckRequest
 from console.sim.physics.kernel.kernel import ClusterSpec
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_healthy_cluster_shows_no_failed_requests() -> None:
     """The bank workload rolls back transfers that would overdraw an account. Those are not failures."""
 

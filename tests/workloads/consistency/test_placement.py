@@ -163,7 +163,7 @@ def test_barred_store_is_a_follower_unless_pd_is_unreadable(monkeypatch, case) -
     run_in_virtual_time(run())
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(
     ("role", "voters", "tidb", "verdict", "text"),
     [("follower", 2, 2, "PASS", "the loss of followers"), ("learner", 3, 0, "INCONCLUSIVE", "allow no voter")],

@@ -36,6 +36,7 @@ def list_completed_events(history: Path) -> list[dict[str, Any]]:
     return [event for event in events if event["type"] == "ok" or "found" in event]
 
 
+@pytest.mark.longest
 async def test_check_reaches_tls_pods_and_leaves_no_key(
     pki: Path,  # noqa: F811
     tmp_path: Path,

@@ -190,7 +190,7 @@ def test_stale_reads_are_caught(run_check: Check) -> None:
     assert state.violated_at == max(operation.ended for operation in state.analysis.evidence)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_check_traffic_opens_no_incident_but_violation_does() -> None:
     """The workload is so light that the check accounts for much of each store's traffic."""
 

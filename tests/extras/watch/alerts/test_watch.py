@@ -14,7 +14,7 @@ from tests.cli.commands.web_process import run_console
 from tests.support.ports import reserve_port
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 def test_killed_store_sends_alert_and_updates_metrics(tmp_path: Path) -> None:
     alert_file = tmp_path / "alerts.jsonl"
     (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{alert_file}"\n')

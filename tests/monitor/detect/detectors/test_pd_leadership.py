@@ -20,7 +20,7 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, term_s:
     return start + len(leaders) * term_s
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @pytest.mark.parametrize(("term_s", "changes"), [(4, 5), (30, 6), (60, 6)])
 def test_unstable_leadership_is_one_incident_that_names_the_leaders(term_s: int, changes: int) -> None:
     """The leader changes 6 times. A change counts once it has held for 4s, so with 4s terms the last is pending."""
@@ -48,6 +48,7 @@ def test_three_leader_changes_are_not_unstable_leadership() -> None:
     assert FaultType.UNSTABLE_LEADER not in {entry.diagnosis.fault for entry in pipeline.diagnosed}
 
 
+@pytest.mark.thorough
 def test_election_after_a_long_outage_is_not_a_transfer() -> None:
     stream = Stream()
     pipeline = DiagnosisPipeline()
@@ -96,6 +97,7 @@ def test_transfer_back_belongs_to_the_first_transfer(absence_s: int, transfers: 
     assert pipeline.diagnosed[0].diagnosis.component == "pd0"
 
 
+@pytest.mark.thorough
 def test_stale_response_with_old_leader_is_not_a_leader_change() -> None:
     stream = Stream()
     pipeline = DiagnosisPipeline()

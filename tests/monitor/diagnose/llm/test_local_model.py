@@ -97,6 +97,7 @@ async def test_the_narrative_streams_within_the_schema(server: Server, path: str
     assert set(build_kill_bundle().components) < set(fields["component"]["enum"])
 
 
+@pytest.mark.thorough
 async def test_local_model_gets_its_own_headers_and_no_key(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"):
         monkeypatch.setenv(name, API_KEY)
@@ -129,6 +130,7 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
     assert "timed out after 0.2s; raise diagnose.timeout" in error
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("scenario", "message"),
     [
@@ -149,7 +151,7 @@ async def test_each_failure_has_specific_message(server: Server, scenario: str, 
     assert message in error
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 async def test_local_messages_api_without_schema_suggests_openai(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:

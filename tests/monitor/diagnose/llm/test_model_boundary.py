@@ -50,7 +50,8 @@ def build_named_bundle(name: str) -> Bundle:
     return build_bundle(pipeline.diagnosed[-1].incident, hostile, ((name, (name, name)),))
 
 
-@parametrize_first_quick("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
 def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
     bundle = build_named_bundle(name)
     prompt = build_user_text(bundle)
@@ -101,7 +102,7 @@ def read_outcome(text: str) -> DiagnosisAnswer | str:
         return str(failed)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @settings(max_examples=300)
 @given(st.dictionaries(st.sampled_from(sorted(build_answer())), anything, max_size=4))
 def test_answer_of_any_types_gives_a_diagnosis_or_a_one_line_error(fields: dict[str, Any]) -> None:
@@ -161,7 +162,7 @@ fields = st.sampled_from(
 events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, max_size=3), max_size=5)
 
 
-@pytest.mark.thorough
+@pytest.mark.longest
 @settings(max_examples=300)
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
 def test_events_of_any_types_are_accepted_or_a_one_line_error(payloads: list[dict[str, Any]], kinds: list[str]) -> None:

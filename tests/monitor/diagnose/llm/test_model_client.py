@@ -55,6 +55,7 @@ async def test_diagnosis_sends_one_request_without_history(endpoint: ScriptedEnd
         assert request.body["messages"][0]["role"] == "user"
 
 
+@pytest.mark.thorough
 async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) -> None:
     endpoint.queue_scenarios(["thinking"])
     chunks = await collect_chunks(create_diagnostician(endpoint))
@@ -88,6 +89,7 @@ async def test_each_failure_has_specific_message_and_keeps_partial_text(
     assert len(endpoint.requests) == 1, "no automatic retry"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("scenario", "timeouts", "message"),
     [
@@ -142,6 +144,7 @@ async def test_cancelling_hangs_up_and_keeps_the_text(endpoint: ScriptedEndpoint
     await model.close()
 
 
+@pytest.mark.thorough
 async def test_request_has_no_injector_data_and_no_secret(endpoint: ScriptedEndpoint) -> None:
     """The bundle's observations include an injection marked INJECTOR-CANARY, and `hostile` as an engine error."""
     log = (

@@ -90,6 +90,7 @@ def test_statements_are_sanitized_and_leave_room_for_other_evidence() -> None:
     assert not set("<\x1b") & set(bundle.text)
 
 
+@pytest.mark.thorough
 def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
     """Commands exist only for a catalog fault on one server. `fill_schema` builds an otherwise valid answer."""
     bundle = build_kill_bundle()

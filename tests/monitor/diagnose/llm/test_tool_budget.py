@@ -48,6 +48,7 @@ async def diagnose_with_tools(
         await diagnostician.close()
 
 
+@pytest.mark.thorough
 async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:
     """The tool budget stops a model that calls tools endlessly before the timeout does."""
     endpoint.behaviour.default = "looks"
@@ -96,6 +97,7 @@ async def test_every_request_stays_under_6000_tokens(endpoint: ScriptedEndpoint)
     assert 5000 < max(tokens) < 6000
 
 
+@pytest.mark.thorough
 async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:
     endpoint.behaviour.default = "looks"
     chunks, tool_calls = await diagnose_with_tools(endpoint, limit=0)
@@ -104,12 +106,14 @@ async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint)
     assert "tools" not in endpoint.requests[0].body
 
 
+@pytest.mark.thorough
 async def test_confident_answer_is_not_investigated(endpoint: ScriptedEndpoint) -> None:
     endpoint.behaviour.default = "looks"
     _, tool_calls = await diagnose_with_tools(endpoint, limit=3, first_confidence=0.6)
     assert (tool_calls, len(endpoint.requests)) == ([], 1)
 
 
+@pytest.mark.thorough
 async def test_first_answer_stands_if_the_investigation_fails(endpoint: ScriptedEndpoint) -> None:
     endpoint.queue_scenarios(["good", "529"])
     *_, answer = (await diagnose_with_tools(endpoint, limit=3))[0]
