@@ -26,11 +26,13 @@ _SPACES_TO_BLANKS = str.maketrans(_LINE_SPACES, "   ")
 def strip_unprintable(text: str, kept_characters: str = _LINE_SPACES) -> str:
     """Remove escape sequences and control, bidi, private-use and surrogate characters, except `kept_characters`.
 
-    The result is safe to write to any terminal or file.
+    The result is safe to write to any terminal or file. The kept characters must be ASCII.
     """
     if text.isprintable():
         return text
-    if text.isascii() and not text.encode().translate(None, _PRINTABLE_ASCII + kept_characters.encode()):
+    # In most text with line breaks, only a few characters are not plain ASCII, and those are printable.
+    others = text.encode(errors="surrogatepass").translate(None, _PRINTABLE_ASCII + kept_characters.encode())
+    if others.decode(errors="surrogatepass").isprintable():
         return text
     text = _ESCAPE_SEQUENCES.sub("", text)
     return "".join(ch for ch in text if ch in kept_characters or unicodedata.category(ch) not in _INVISIBLE_CATEGORIES)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.util.safe_output import CleanStream, clean_block, clean_line, clean_structure
+from console.util.safe_output import CleanStream, clean_block, clean_line, clean_structure, strip_unprintable
 from console.util.secrets import redact_known_secrets, redact_known_secrets_in, redact_secrets, register_secret
 
 
@@ -109,3 +109,8 @@ def test_numeric_secret_redaction_keeps_json_valid(monkeypatch: pytest.MonkeyPat
     assert json.loads(reported) == {
         "t": 5432, "n": 95432.5, "m": 5432, "said": "pin [redacted] was given, port: [redacted]",
     }  # fmt: skip
+
+
+@pytest.mark.parametrize("hidden", ["", "\u202e", "\ud800", "\x85", "\u2028", "\x1b[31m", "\x00"])
+def test_lines_with_non_ascii_text_lose_only_unprintable_characters(hidden: str) -> None:
+    assert strip_unprintable(f"10–20s →{hidden} 2s\n\t日本") == "10–20s → 2s\n\t日本"
