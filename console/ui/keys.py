@@ -105,6 +105,11 @@ class Key(Struct, frozen=True):
         return "/".join(_KEY_NAMES.get(name, name) for name in self.keys.split(","))
 
     @property
+    def command_text(self) -> str:
+        """The command and its arguments without the colon, such as `load [a|b|c] [RATE]`."""
+        return f"{self.verb} {self.usage}".strip()
+
+    @property
     def first_key(self) -> str:
         """The first key in display form."""
         return self.key_text.split("/")[0] if self.keys != "slash" else "/"

@@ -85,7 +85,7 @@ def build_keys_page() -> str:
             names = ", ".join(f"`{key.first_key}` ({_format_names(key)})" for key in keys)
             lines.append(f"- {where.value}: {names}")
 
-    commands = [f"- `{_format_command(key)}`: {key.help}" for key in KEY_TABLE if key.verb and not key.keys]
+    commands = [f"- `:{key.command_text}`: {key.help}" for key in KEY_TABLE if key.verb and not key.keys]
     return "\n".join([*lines, "", "## Commands without a key", "", *commands, ""])
 
 
@@ -93,11 +93,7 @@ def _format_names(key: Key) -> str:
     """Return a key's action name, and its command if the name does not already spell it."""
     name = key.id.partition("(")[0]
     has_own_command = key.verb and (key.usage or key.verb != name)
-    return f"`{name}`, `{_format_command(key)}`" if has_own_command else f"`{name}`"
-
-
-def _format_command(key: Key) -> str:
-    return f":{key.verb} {key.usage}".strip()
+    return f"`{name}`, `:{key.command_text}`" if has_own_command else f"`{name}`"
 
 
 FAULTS_INTRODUCTION = """# Faults

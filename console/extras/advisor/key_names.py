@@ -54,6 +54,5 @@ def _find_keys(name: str) -> list[Key]:
 
 def _format_key(key: Key) -> str:
     """Format a key, such as "`esc` (Secondary screens): back to the previous screen"."""
-    command = f":{key.verb} {key.usage}".strip()
-    suffix = f"; as a command: `{command}`" if key.verb else ""
+    suffix = f"; as a command: `:{key.command_text}`" if key.verb else ""
     return f"`{key.key_text}` ({key.where.value}): {key.help}{suffix}"

@@ -91,7 +91,7 @@ def _list_key_help(scope: Where, help_keys: HelpKeys) -> list[_SectionEntry]:
 def _list_command_help(help_keys: HelpKeys, columns: int) -> list[_SectionEntry]:
     entries = []
     for key in filter(help_keys.is_working, list_command_keys()):
-        usage = f"{key.verb} {key.usage}".strip() if columns > NARROW_SECTION_WIDTH else key.verb
+        usage = key.command_text if columns > NARROW_SECTION_WIDTH else key.verb
         entries.append(_SectionEntry(usage, key.help, key_style="info"))
     return entries
 
