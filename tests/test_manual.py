@@ -37,7 +37,7 @@ def list_commands(page: Path) -> Iterator[list[str]]:
 def test_index_links_to_every_page() -> None:
     indexes = DOCS_FOLDER.rglob("index.md")  # one for users, and one for developers
     linked = {(index.parent / path).resolve() for index in indexes for path, _ in LINK.findall(index.read_text())}
-    assert set(DOCS_FOLDER.rglob("*.md")) - linked <= {DOCS_FOLDER / "index.md"}
+    assert set(DOCS_FOLDER.rglob("*.md")) - linked == set()
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)

@@ -253,7 +253,7 @@ def test_second_app_sends_another_alert(tmp_path: Path) -> None:
     assert run_in_virtual_time(run()) == ["lab: mailer down", "lab: now billing and mailer down"]
 
 
-@pytest.mark.longest
+@pytest.mark.thorough
 def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     inspection = SqlInspection(
         transactions=(OpenTransaction("7", "alice", 30, "Idle", 1, "payroll.orders"),),
@@ -274,7 +274,7 @@ def test_demo_hides_users_and_databases(tmp_path: Path) -> None:
     assert not re.findall("mailer|billing|shop|alice|payro", repr((masked, outage.during, outage.after, outage.bundle)))
 
 
-@pytest.mark.longest
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", ["[bold]x[/]", "界" * 64, "a. b", "<b>{0}</b>"], ids=["markup", "wide", "period", "tag"]
 )

@@ -165,7 +165,6 @@ def run_experiment(home: Path, command: str) -> subprocess.Popen[str]:
     return subprocess.Popen(args, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-@pytest.mark.longest
 def test_tool_ends_when_the_console_is_killed(tmp_path: Path) -> None:
     with run_experiment(tmp_path, build_script(f"echo $$ > {tmp_path}/pid; {PRINT_REPORT}; exec sleep 600")) as console:
         assert any(" load " in line for line in console.stdout)  # blocks until the load has started

@@ -112,7 +112,7 @@ def test_kill_switch_ends_the_test_and_its_data_check(run_during) -> None:
     assert result["during"]["exit_code"] is None
 
 
-@pytest.mark.longest
+@pytest.mark.thorough
 def test_no_argument_is_stored(tmp_path: Path, monkeypatch, capsys) -> None:
     """The command really runs, and nothing marks its argument as a secret."""
     monkeypatch.setattr(cluster, "run_async", run_interruptibly)
