@@ -31,7 +31,7 @@ def interpret_server_periods(
     discarded unless a fault explains it, and split if a stall lasts well beyond that fault.
     """
     interpreted = list[ImpactPeriod]()
-    for period in (_trim_idle_start(each, faults) for each in periods):
+    for period in [*_trim_idle_start(each, faults) for each in periods]:
         if period.type not in _LOSS_TYPES:
             interpreted.append(period)
             continue
@@ -55,15 +55,24 @@ def interpret_server_periods(
     return interpreted
 
 
-def _trim_idle_start(period: ImpactPeriod, faults: Sequence[Period]) -> ImpactPeriod:
-    """Start an outage at the first attempt, if clients had gone quiet earlier and no fault explains that."""
+def _trim_idle_start(period: ImpactPeriod, faults: Sequence[Period]) -> list[ImpactPeriod]:
+    """Start an outage at the first attempt, if clients had gone quiet earlier and no fault explains that.
+
+    A fault that began long after they went quiet does not explain it. The time from that fault until the first attempt
+    is unknown, because a client may have been stalled without reaching a server.
+    """
     if period.tried is None or period.type is not ImpactType.STALLED:
-        return period
+        return [period]
     quiet = Period(period.began, period.tried.began - HOLD_S)
-    if quiet.seconds <= 0 or any(measure_overlap(fault, quiet) for fault in faults):
-        return period
+    cause = next((fault for fault in faults if measure_overlap(fault, quiet)), None)
+    if quiet.seconds <= 0 or (cause is not None and cause.began - MAX_DETECTION_LAG_S <= period.began):
+        return [period]
     span = Period(period.tried.began, period.ended)
-    return replace(period, began=span.began, gaps=tuple(clip_periods(period.gaps, span)), mean_ops=0.0)
+    stall = replace(period, began=span.began, gaps=tuple(clip_periods(period.gaps, span)), mean_ops=0.0)
+    if cause is None:
+        return [stall]
+    unknown = ImpactPeriod(ImpactType.UNKNOWN, period.source, cause.began, span.began)
+    return [unknown, replace(stall, is_start_unknown=True)]
 
 
 def _split_overdue_stall(period: ImpactPeriod, cause: Period, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:

@@ -2,11 +2,14 @@
 
 import pytest
 
+from console.model.application import Period
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.sql.database_time import Wait
 from console.model.sql.sql_causes import Layer
 from console.model.sql.sql_evidence import SqlMetric, SqlRates
 from console.monitor.impact.attribution import FaultSpan, summarize_faults
 from console.monitor.impact.impact_text import SEE_OTHER_INCIDENT, summarize_impact
+from console.monitor.impact.merging import interpret_server_periods
 from console.monitor.impact.sql_text import describe_database_time
 from tests.support.impact import measure_impact
 
@@ -35,6 +38,22 @@ def test_later_fault_is_not_blamed(percent_later: int, words: str, stalled_s: fl
     assert summarize_impact(summaries["first"]).startswith("clients stopped and did not return")
     assert summarize_impact(summaries["later"]) == words
     assert summaries["later"].stalled_s == stalled_s
+
+
+@pytest.mark.parametrize(
+    ("fault_at", "expected"),
+    [
+        pytest.param(22, [("stalled", 20, 70, False)], id="fault at the drop"),
+        pytest.param(35, [("unknown", 35, 50, False), ("stalled", 50, 70, True)], id="fault long after the drop"),
+        pytest.param(50, [("stalled", 50, 70, False)], id="fault at the first attempt"),
+    ],
+)
+def test_outage_is_not_backdated_to_an_app_that_stopped_earlier(fault_at: float, expected: list[tuple]) -> None:
+    stall = ImpactPeriod(ImpactType.STALLED, Source.TIDB, 20, 70, tried=Period(50, 70))
+
+    periods = interpret_server_periods([stall], [Period(fault_at, 70)], ())
+
+    assert [(each.type, *each.span, each.is_lower_bound) for each in periods] == expected
 
 
 def test_read_probes_measure_the_later_fault() -> None:
