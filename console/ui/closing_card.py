@@ -303,6 +303,8 @@ def _caption_stall(record: FaultRecord) -> dict[str, float]:
     headline = find_headline(record)
     if headline is None or headline.period.type is not ImpactType.STALLED:
         return {}
+    if headline.period.is_lower_bound:
+        return {f"{headline.effect} at least": headline.period.seconds}
     caption = f"{WORST_APP} {headline.effect}" if len(headline.subject) > MAX_CAPTION_NAME else headline.caption
     return {f"longest of {headline.repeats} stalls" if headline.repeats > 1 else caption: headline.period.seconds}
 

@@ -30,6 +30,17 @@ from tests.ui.playing import play
 STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
 
 
+@pytest.mark.thorough
+def test_large_number_is_marked_if_the_stall_may_have_been_longer() -> None:
+    view = play("kill tikv1", 22)[-1]
+    (record,) = view.fault_records
+    periods = tuple(replace(period, is_end_unknown=True) for period in record.impact.periods)
+    cut_off = replace(view, fault_records=(replace(record, impact=replace(record.impact, periods=periods)),))
+
+    assert ("clients stalled", record.impact.stalled_s) in ClosingCard(view).build_result().highlights
+    assert ("stalled at least", record.impact.stalled_s) in ClosingCard(cut_off).build_result().highlights
+
+
 @pytest.mark.longest
 def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
