@@ -4,6 +4,7 @@
 NOT_CHECKED=77 # exit code of a skipped step, as in Automake
 unchecked=()
 step_times=()
+background_pid=
 
 # Print the reason and exit the current step as skipped.
 leave_out() {
@@ -23,6 +24,26 @@ run_step() {
     *) exit "$code" ;;
   esac
 }
+
+# Usage: start_background LOG COMMAND... Runs one command at a low priority, beside the following steps.
+start_background() {
+  background_log=$1
+  set -m # gives it a process group, so that its children can be stopped with it
+  nice -n 10 "${@:2}" >"$background_log" 2>&1 </dev/null &
+  background_pid=$!
+  set +m
+}
+
+# Wait for the background command, print its output, and return its exit code.
+finish_background() {
+  local code=0
+  wait "$background_pid" || code=$?
+  background_pid=
+  cat "$background_log"
+  return "$code"
+}
+
+stop_background() { [ -z "$background_pid" ] || kill -- "-$background_pid" 2>/dev/null || true; }
 
 # Print the summary. GitHub shows it as a warning if anything was skipped.
 report_result() {
